@@ -70,15 +70,13 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
         {
             List<EvictionCandidate> batch = [];
             var hasRead = await TryQueryAsync(store => batch = _scan.TakeBatch(store, wantedBytes));
-            // Most deletes fail if the quorum is lost or the local store is stale. The scan then starts over, because its next
-            // cutoff would select recent entries while older ones remain.
-            if (!hasRead || 2 * await DeleteAsync(batch) < batch.Count)
+            if (!hasRead || await DeleteAsync(batch) is not { } freedBytes)
             {
-                _scan = CreateScan();
+                _scan = CreateScan(); // The next cutoff would select recent entries while older ones remain.
                 return 0;
             }
-            freeBytes += batch.Sum(entry => entry.Bytes);
-            emptyPasses = batch.Count > 0 ? 0 : emptyPasses;
+            freeBytes += freedBytes;
+            emptyPasses = freedBytes > 0 ? 0 : emptyPasses;
             if (!_scan.IsAtEnd)
                 continue;
             _availableBytes = _scan.RetainedBytes + freeBytes;
@@ -88,7 +86,8 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
         return 0;
     }
 
-    private async Task<int> DeleteAsync(List<EvictionCandidate> batch)
+    // Returns the estimated size of the deleted entries, or null if the cell is unavailable.
+    private async Task<long?> DeleteAsync(List<EvictionCandidate> batch)
     {
         if (batch.Count == 0)
             return 0;
@@ -103,14 +102,15 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
         });
         _coordinator.Tell(deletes, ActorRefs.NoSender);
         var results = await Task.WhenAll(deletes.Select(delete => delete.Task));
-        var count = results.Count(result => result is { Kind: ResultKind.Done, Outcome: Outcome.Applied });
-        _node.Counters.EvictedKeys += count;
-        if (count > 0 && _node.Time.MonotonicMs() >= _nextLogMs)
+        var deleted = batch.Where((_, i) => results[i] is { Kind: ResultKind.Done, Outcome: Outcome.Applied }).ToList();
+        _node.Counters.EvictedKeys += deleted.Count;
+        if (deleted.Count > 0 && _node.Time.MonotonicMs() >= _nextLogMs)
         {
             _nextLogMs = _node.Time.MonotonicMs() + LogIntervalMs;
             _log.Info("F223 This node is evicting cache entries to free space (total: {Count}).", _node.Counters.EvictedKeys);
         }
-        return count;
+        var isAvailable = results.Any(result => result.Kind == ResultKind.Done || result.Reason == RefusalCode.BadRequest);
+        return isAvailable ? deleted.Sum(entry => entry.Bytes) : null;
     }
 
     // Returns false if the store has failed.

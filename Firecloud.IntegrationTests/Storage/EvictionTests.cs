@@ -191,6 +191,39 @@ public sealed class EvictionTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Cache_writes_that_wait_do_not_delay_large_values_of_other_keys()
+    {
+        _cluster = await InProcessCluster.StartAsync([1], Settings);
+        for (var i = 0; _cluster.Node(0).Space.Disk.HeadroomBytes > _cluster.Node(0).Space.CacheMarginBytes; i++)
+            await _cluster.PutAsync(0, $"data:{i}", Page);
+        var large = new string('v', 1_000_000);
+        var waiting = Enumerable.Range(0, 12).Select(i => _cluster.PutAsync(0, $"cache:{i}", large)).ToArray();
+
+        var other = await _cluster.GetAsync(0, "data:0");
+
+        Assert.Equal(ResultKind.Done, other.Kind);
+        Assert.False(waiting[^1].IsCompleted);
+        Assert.Contains("firecloud.storage.caches", (await waiting[^1]).Message, StringComparison.Ordinal);
+    }
+
+    [ConditionalFact(Needs.Mount), Trait("Category", "Soak")]
+    public async Task Compactions_of_cached_collections_do_not_fill_the_disk()
+    {
+        _cluster = await InProcessCluster.StartAsync([1], Settings, directory: _disks.Mount(1, 200));
+        await _cluster.StartRespServerAsync(0);
+        await using var redis = await _cluster.ConnectAsync();
+
+        for (var i = 0; i < 1500; i++)
+        {
+            var fields = Enumerable
+                .Range(0, 200)
+                .SelectMany(field => (string[])[$"{field}", Convert.ToBase64String(RandomNumberGenerator.GetBytes(750))]);
+            await redis.PipelineAsync(["HSET", $"cache:{i}", .. fields], ["EXPIRE", $"cache:{i}", "3600"]);
+            Assert.Equal("+OK", await redis.ExecuteAsync("SET", "data", "v"));
+        }
+    }
+
+    [Fact]
     public async Task Eviction_is_visible_to_Redis_clients_of_every_node()
     {
         _cluster = await InProcessCluster.StartAsync(settings: Settings);

@@ -124,6 +124,7 @@ internal sealed class Coordinator
         _context = Proposer.Context;
         _admission = new Admission(Proposer);
         Gateway = new Gateway(configuration, self, gatewayId ?? boot, limits.Gateway, jitter, _rules);
+        Gateway.AwaitsEviction = pending => Caches.Delays(pending.Key, pending.Operation);
         _clientRequests = new ClientRequestQueue(limits.Gateway, Start, r => _admission.RefuseAsBusy(r));
         _resolver = new LockResolver(Gateway, _context.TransactionCounters, _rules);
         _context.Router = Gateway.Router;

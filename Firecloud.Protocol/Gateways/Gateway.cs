@@ -86,6 +86,9 @@ internal sealed class Gateway
     /// </summary>
     public int TimeoutMultiplier { get; set; } = 1;
 
+    /// <summary>Gets or sets a function that returns true for a write that the owner rejects until an eviction frees space.</summary>
+    public Func<PendingRequest, bool>? AwaitsEviction { get; set; }
+
     /// <summary>Gets or sets a callback that receives each request and its result before the caller is notified.</summary>
     public RequestCompletedHandler? RequestCompleted { get; set; }
 
@@ -288,6 +291,7 @@ internal sealed class Gateway
         _home.QuorumLostMs ??= nowMs;
         _queue.OnTick(nowMs);
         _delayed.Release(nowMs);
+        var resendBytes = _limits.WindowBytes;
         foreach (var pending in _pending.Values.ToArray())
         {
             if (pending.DeadlineMs <= nowMs)
@@ -295,7 +299,13 @@ internal sealed class Gateway
             else if (pending.RetryAtMs > nowMs)
                 continue;
             else if (pending.Target < 0)
+            {
+                // The writes that awaited an eviction are outside the window. Sent together, they could overrun the cache margin.
+                if (pending.HasAwaitedEviction && resendBytes <= 0)
+                    continue;
+                resendBytes -= pending.HasAwaitedEviction ? pending.Operation.SizeInBytes : 0;
                 Send(pending);
+            }
             else
             {
                 pending.TimedOutAttempts++;
@@ -342,8 +352,12 @@ internal sealed class Gateway
         var remainingMs = pending.DeadlineMs - pending.RetryAtMs;
         var canRefuse = !pending.MayHaveRun && !pending.WaitsUntilDeadline;
         var isDeadlineNear = remainingMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs);
+        pending.HasAwaitedEviction |= AwaitsEviction?.Invoke(pending) == true;
+        var cause = pending.HasAwaitedEviction ? "cannot evict from firecloud.storage.caches fast enough" : "is overloaded";
         if (canRefuse && isDeadlineNear)
-            Finish(pending, FailureResults.Busy($"{pending.Route.GetMemberName(from)} is overloaded."));
+            Finish(pending, FailureResults.Busy($"{pending.Route.GetMemberName(from)} {cause}."));
+        else if (pending.HasAwaitedEviction)
+            _queue.YieldWindow(pending, _nowMs); // The eviction and the other keys need this capacity.
     }
 
     // Remembers the size of a value in another cell, which the local store never sees, to estimate the cost of later requests.

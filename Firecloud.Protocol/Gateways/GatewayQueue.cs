@@ -51,9 +51,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         var scheduler = window.Scheduler;
         var fullReason = GetFullReason(HasSmallShare(window) ? 2 : 1);
         var mayTryStart = fullReason is null || scheduler.WaitingCount > 0;
-        // The window may be full of cache writes that wait for an eviction. The evictor limits its own requests.
-        var isOwnEviction = request is { IsInternal: true, Operation.IsEviction: true };
-        var canStart = isOwnEviction || (mayTryStart && scheduler.TryStart(request));
+        var canStart = mayTryStart && scheduler.TryStart(request);
         if (!canStart && fullReason is not null && !MayExceedLimits(request))
         {
             refuse(request, FailureResults.Busy(fullReason));

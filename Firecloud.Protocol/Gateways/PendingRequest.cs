@@ -121,6 +121,8 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// <summary>Gets or sets the number of times that a busy coordinator rejected the request.</summary>
     internal int BusyRejections { get; set; }
 
+    internal bool HasAwaitedEviction { get; set; }
+
     /// <summary>
     /// Gets or sets a value indicating whether the request is a step of a transaction that has waited for a lock. It may then use
     /// its whole timeout, because an unknown outcome of such a step is harmless.

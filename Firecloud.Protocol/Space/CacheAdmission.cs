@@ -62,7 +62,7 @@ internal sealed class CacheAdmission(CacheKeys caches)
     /// <summary>Returns the status with which to reject a request that adds data, or null to admit it.</summary>
     public ReplyStatus? Admit(Request request)
     {
-        if (!IsFull || !WritesCache(request, out var expires))
+        if (!IsFull || !WritesCache(request.Key, request.Operation, request.DecodeCommit(), out var expires))
             return null;
         if (RefusesWrites)
             return ReplyStatus.DiskFull;
@@ -72,13 +72,16 @@ internal sealed class CacheAdmission(CacheKeys caches)
         return null;
     }
 
-    private bool WritesCache(Request request, out bool expires)
+    /// <summary>Returns true if the owner probably makes a write wait.</summary>
+    public bool Delays(Key key, Operation operation) =>
+        IsFull
+        && WritesCache(key, operation, TransactionKeys.IsSlot(key.Span) ? CommitRecord.Decode(operation.Value) : null, out _);
+
+    private bool WritesCache(Key key, Operation operation, CommitRecord? commit, out bool expires)
     {
-        if (request.DecodeCommit() is not { } commit)
-        {
-            expires = request.Operation.ExpiresAt != 0;
-            return caches.Contains(PageKeys.GetCollectionKey(request.Key.Span));
-        }
+        expires = operation.ExpiresAt != 0;
+        if (commit is null)
+            return caches.Contains(PageKeys.GetCollectionKey(key.Span));
         var writes = commit.Writes.Where(write => write.Value is not null && caches.Contains(write.Key.Span)).ToList();
         expires = writes.Exists(write => write.ExpiresAt != 0);
         return writes.Count > 0;

@@ -40,8 +40,8 @@ internal static class SpacePolicy
 
     private const long InMemoryMarginBytes = 8 << 20;
 
-    // The temporary space for the large values that one compaction copies on a nearly full disk.
-    private const long CompactionStepBytes = 32 << 20;
+    // Two write buffers can await a flush, and the temporary output of one compaction can be as large as eight.
+    private const int MarginWriteBuffers = 10;
 
     // A few flushes fill this space, whatever the capacity of the disk.
     private const long LowDiskBytes = 256 << 20;
@@ -62,8 +62,10 @@ internal static class SpacePolicy
     /// </summary>
     public static long GetCacheMarginBytes(long capacityBytes, bool isOnDisk, long writeBufferBytes)
     {
-        var inFlightBytes = isOnDisk ? (2 * writeBufferBytes) + CompactionStepBytes : InMemoryMarginBytes;
-        return Math.Max(capacityBytes / 25, Math.Min(inFlightBytes, capacityBytes / 3));
+        var inFlightBytes = isOnDisk
+            ? Math.Min(MarginWriteBuffers * writeBufferBytes, capacityBytes / 2)
+            : Math.Min(InMemoryMarginBytes, capacityBytes / 3);
+        return Math.Max(capacityBytes / 25, inFlightBytes);
     }
 
     /// <summary>Returns the space that is free for caches, including the garbage that the store will reclaim.</summary>
@@ -96,7 +98,7 @@ internal static class SpacePolicy
 
     /// <summary>Returns true if the operator should add capacity. Compactions then run without a pause.</summary>
     public static bool IsLow(long headroomBytes, long capacityBytes, bool isOnDisk) =>
-        headroomBytes < Math.Max(capacityBytes / 10, isOnDisk ? LowDiskBytes : 0);
+        headroomBytes < Math.Max(capacityBytes / 10, isOnDisk ? Math.Min(LowDiskBytes, capacityBytes / 4) : 0);
 
     /// <summary>Returns true if the whole store should be compacted to reclaim its garbage.</summary>
     public static bool MustCompact(long garbageBytes, long headroomBytes, long sizeBytes) =>

@@ -15,7 +15,7 @@ public sealed class SpacePolicyTests
     [Theory]
     [InlineData(1_000_000, true, true, "evict, warn, compact, stop caches, cancel backups")]
     [InlineData(1_000_000, true, false, "warn, compact, cancel backups")]
-    [InlineData(500, true, true, "warn, evict, stop caches, compact, cancel backups")]
+    [InlineData(500, true, true, "evict, stop caches, warn, compact, cancel backups")]
     [InlineData(500, true, false, "warn, compact, cancel backups")]
     [InlineData(16_000, false, true, "evict, warn, stop caches, cancel backups")]
     [InlineData(16_000, false, false, "warn, cancel backups")]
