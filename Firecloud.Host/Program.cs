@@ -10,7 +10,10 @@ using Firecloud.Host.Commands.Data;
 using Firecloud.Host.Commands.Node;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
+using Firecloud.Host.Startup;
 
+if (args is [ServeCommand.Name, ..])
+    NativeAllocator.Configure();
 StandardOutput.UseUtf8OnWindows();
 var root = CommandTree.Create();
 ParseResult parsed;

@@ -67,9 +67,7 @@ start() {
     fi
     write_config "$1"
     rotate_logs "$(log_file "$1")"
-    # One arena keeps the block cache from fragmenting the native heap. See docs/operations/sizing.md.
-    MALLOC_ARENA_MAX="${MALLOC_ARENA_MAX:-1}" \
-        nohup dotnet "$dll" serve --config "$(config_file "$1")" < /dev/null > "$(log_file "$1")" 2>&1 9>&- &
+    nohup dotnet "$dll" serve --config "$(config_file "$1")" < /dev/null > "$(log_file "$1")" 2>&1 9>&- &
     local pid=$!
     disown
     # The child is a copy of this shell until it calls exec. In that state, pid_of would report that the server has exited.

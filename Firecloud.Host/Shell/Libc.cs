@@ -54,6 +54,12 @@ internal static class Libc
     public static extern int getppid();
 
     [DllImport("libc"), DefaultDllImportSearchPaths(SearchPath)]
+    public static extern int setenv(byte[] name, byte[] value, int overwrite);
+
+    [DllImport("libc"), DefaultDllImportSearchPaths(SearchPath)]
+    public static extern int execv(byte[] path, nint[] arguments);
+
+    [DllImport("libc"), DefaultDllImportSearchPaths(SearchPath)]
     public static extern int getpgrp();
 
     [DllImport("libc"), DefaultDllImportSearchPaths(SearchPath)]

@@ -95,7 +95,6 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         );
         await RunAndAssertSuccessAsync("podman", "load", "-q", "-i", Archive);
         var inspection = await RunAndAssertSuccessAsync("podman", "image", "inspect", Image);
-        Assert.Contains("\"MALLOC_ARENA_MAX=1\"", inspection.Output, StringComparison.Ordinal);
         var clientSecret = await RunDocumentedCommandsAsync();
         await RunAndAssertSuccessAsync("podman-compose", "-p", Project, "-f", ComposeFile, "up", "-d");
 

@@ -150,7 +150,6 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
         if (_nodes.TryGetValue(node, out var previous) && previous.IsRunning)
             throw new InvalidOperationException($"Node {node} is still running. Kill it first, or call {nameof(RestartAsync)}.");
         var command = _options.WrapCommand(node, Command.Dotnet(dll ?? _options.HostDll, "--config", ConfigFile(node)));
-        command.Environment["MALLOC_ARENA_MAX"] = "1"; // The systemd unit and the image also set this variable.
         if (heapLimit > 0)
             command.Environment["DOTNET_GCHeapHardLimit"] = $"0x{heapLimit:X}";
         return _nodes[node] = ServerProcess.Start(command.WithEnvironment(environment ?? []));
