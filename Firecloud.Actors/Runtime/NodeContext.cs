@@ -45,7 +45,9 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
 
 /// <summary>The space of a node's cell, which the coordinator derives from the reports of the members.</summary>
 /// <param name="GrowthBudgetBytes">The bytes that remain for commits that do not shrink the data.</param>
-/// <param name="EvictorFreeBytes">The space for caches that a quorum has, or null unless this node must watch it and evict.</param>
+/// <param name="EvictorFreeBytes">
+/// The space for caches that a quorum has, or null unless this node must watch it and evict.
+/// </param>
 /// <param name="RefusesCacheWrites">True if cache writes are refused without waiting for an eviction.</param>
 internal sealed record CellSpace(long GrowthBudgetBytes, long? EvictorFreeBytes, bool RefusesCacheWrites);
 

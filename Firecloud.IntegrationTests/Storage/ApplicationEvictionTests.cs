@@ -4,7 +4,6 @@ using Firecloud.IntegrationTests.Resp;
 using Firecloud.IntegrationTests.Resp.Libraries;
 using Firecloud.TestSupport.Clusters;
 using Microsoft.AspNetCore.Builder;
-using Microsoft.AspNetCore.DataProtection;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.Caching.Distributed;

@@ -86,7 +86,9 @@ internal sealed class Gateway
     /// </summary>
     public int TimeoutMultiplier { get; set; } = 1;
 
-    /// <summary>Gets or sets a function that returns true for a write that the owner rejects until an eviction frees space.</summary>
+    /// <summary>
+    /// Gets or sets a function that returns true for a write that the owner rejects until an eviction frees space.
+    /// </summary>
     public Func<PendingRequest, bool>? AwaitsEviction { get; set; }
 
     /// <summary>Gets or sets a callback that receives each request and its result before the caller is notified.</summary>

@@ -131,6 +131,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 foreach (var phase in RunTransaction(keys, finish))
                     yield return phase;
             }
+            if (_result is { Kind: ResultKind.Done })
+                Workspace.RememberKeys(hasScripts: NeedsRenewals);
             _batch[0].Pipeline.ChargeReads(0);
             if (_mustRunAlone)
                 _maxCommands = 1;
@@ -303,8 +305,6 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         }
         _locksToRenew = [];
         _result = transaction.Result;
-        if (_result is { Kind: ResultKind.Done })
-            Workspace.RememberUndeclaredKeys();
         if (_result is null)
             _pipelines.ForEach(pipeline => pipeline.IsSplit = pipeline.MaySplit);
         // Publish the Pub/Sub messages before unlocking, so that later transactions on these keys cannot publish first.

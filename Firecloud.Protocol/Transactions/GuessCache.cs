@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// Caches the state of undeclared keys after recent transactions, so that the next script can start with the right guess.
+/// Caches the state of the keys that recent scripts have used, so that the next script can start with the right guess.
 /// Every guess is verified, so a stale entry only causes a second run.
 /// </summary>
 /// <param name="records">The storage, which must be thread-safe.</param>
@@ -26,6 +26,8 @@ internal sealed class GuessCache(ICache<Key, Record> records)
                 LeaseMs = record.LeaseMs,
             }
             : absent;
+
+    public bool Contains(Key key) => records.Find(key) is not null;
 
     /// <summary>Stores the state of a key after its transaction has committed.</summary>
     public void Remember(TransactionKey key)

@@ -121,6 +121,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <summary>Returns the kind of the current value of a declared key.</summary>
     public ValueKind GetKind(Key key) => _entries[key].Changes.Current.ValueKind;
 
+    /// <summary>Returns the size of the current value of a key that a command has used.</summary>
+    public int GetValueBytes(Key key) => _entries[key].Changes.Current.Value?.Length ?? 0;
+
     /// <summary>
     /// Adds an undeclared key. Its state is assumed to match an unlocked read, or else the latest state that this node has seen.
     /// </summary>
@@ -317,13 +320,16 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         HasWrites = false;
     }
 
-    /// <summary>Passes the undeclared keys to the <see cref="GuessCache"/>, after the transaction has committed.</summary>
-    internal void RememberUndeclaredKeys()
+    /// <summary>Passes the keys that a script may guess to the <see cref="GuessCache"/>, after a commit.</summary>
+    /// <param name="hasScripts">False to update only the cached keys, so that plain writes do not displace them.</param>
+    internal void RememberKeys(bool hasScripts)
     {
+        if (context.Guesses is not { } guesses)
+            return;
         foreach (var entry in _entries.Values)
         {
-            if (entry.IsUndeclared)
-                context.Guesses?.Remember(entry);
+            if (entry.IsUndeclared || (entry.HasChanges && (hasScripts || guesses.Contains(entry.Key))))
+                guesses.Remember(entry);
         }
     }
 

@@ -75,7 +75,7 @@ public sealed class ClusterChecksTests
                 "The disk that contains /data is nearly full (1 MiB left for new values)",
                 Healthy with
                 {
-                    Store = new StoreStatus("disk", "/data", 1 << 20, false, []),
+                    Store = new StoreStatus("disk", "/data", 1 << 20, false, []) { CapacityBytes = 5 << 20 },
                 }
             },
             {
@@ -236,6 +236,7 @@ public sealed class ClusterChecksTests
             Store = new StoreStatus("memory", null, (100 - usedMiB) << 20, usedMiB == 100, [])
             {
                 SizeBytes = usedMiB << 20,
+                CapacityBytes = 100 << 20,
                 MemoryLimitBytes = 100 << 20,
             },
         };

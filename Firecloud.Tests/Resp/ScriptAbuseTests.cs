@@ -1,5 +1,5 @@
 // Tests malicious Lua scripts and inputs that try to evade a limit, delay other users or leak memory.
-using System.Reflection;
+using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using System.Text;
 using Firecloud.Actors.Settings;
@@ -64,7 +64,7 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
         var script = Script.Parse(Encoding.ASCII.GetBytes(text));
         using var interpreter = new LuaInterpreter(Settings);
         interpreter.Start(script, [], [new byte[argumentBytes]], protocol: 2);
-        while (interpreter.Resume() != LuaStep.Done) { }
+        while (interpreter.Resume(sliceStartedAt: 0) != LuaStep.Done) { }
         Assert.Equal(expected, interpreter.HasLargeObjects);
         Assert.True(interpreter.TryReset());
         interpreter.Start(script, [], [], protocol: 2);
@@ -72,19 +72,48 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
     }
 
     [Fact]
+    public async Task LuaInterpreter_survives_garbage_collections_during_its_callbacks()
+    {
+        using var interpreter = new LuaInterpreter(Settings with { MaxInstructions = int.MaxValue });
+        interpreter.Start(Script.Parse("while true do local _ = {math.abs(1)} end"u8.ToArray()), [], [], protocol: 2);
+        var collections = Task.Factory.StartNew(
+            () => Enumerable.Range(0, 100).ToList().ForEach(_ => GC.Collect(0)),
+            CancellationToken.None,
+            TaskCreationOptions.LongRunning,
+            TaskScheduler.Default
+        );
+        while (!collections.IsCompleted)
+            Assert.Equal(LuaStep.Paused, interpreter.Resume(Stopwatch.GetTimestamp()));
+        await collections;
+    }
+
+    [Theory]
+    [InlineData("return #cjson.encode(cjson.decode('[' .. ('1.5,'):rep(20000) .. '1]'))", ":80003\r\n")]
+    [InlineData("return select(2, ('a'):rep(50000):gsub('.', '%0b'))", ":50000\r\n")]
+    [InlineData("return (pcall(cjson.decode, '[' .. ('1,'):rep(20000)))", "$-1\r\n")]
+    public void Library_function_that_outlasts_its_time_slice_is_suspended_and_gives_the_same_result(string text, string response)
+    {
+        using var interpreter = new LuaInterpreter(Settings with { MaxInstructions = 1_000_000 });
+        interpreter.Start(Script.Parse(Encoding.ASCII.GetBytes(text)), [], [], protocol: 2);
+        var pauses = 0;
+        while (interpreter.Resume(sliceStartedAt: 0) != LuaStep.Done)
+            pauses++;
+        Assert.Equal(response, Encoding.ASCII.GetString(interpreter.Buffer.Span));
+        Assert.InRange(pauses, 50, 5000);
+    }
+
+    [Fact]
     public void LuaInterpreter_leaves_no_managed_objects_when_it_is_disposed()
     {
-        var thread = CreateAndDispose();
+        var interpreter = CreateAndDispose();
         GC.Collect();
-        Assert.False(thread.IsAlive);
+        Assert.False(interpreter.IsAlive);
 
         [MethodImpl(MethodImplOptions.NoInlining)]
         static WeakReference CreateAndDispose()
         {
-            using var interpreter = new LuaInterpreter(Settings);
-            return new(
-                typeof(LuaInterpreter).GetField("_thread", BindingFlags.Instance | BindingFlags.NonPublic)!.GetValue(interpreter)
-            );
+            using var disposed = new LuaInterpreter(Settings);
+            return new(disposed);
         }
     }
 

@@ -1,4 +1,5 @@
 // Tests what a Lua script can access and how it is stopped. The behavior of the Lua libraries is tested in scenario.txt.
+using System.Diagnostics;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Resp.Scripts;
@@ -156,7 +157,9 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("redis.pcall('INCRBYFLOAT', KEYS[1], '1e30')", "-1e28 to 1e28")]
     [InlineData("local t = {} for i = 1, 15 do t = {t, t, t, t} end cmsgpack.pack(t)", Instructions)]
     [InlineData("local s, t = string.rep('x', 1e6), {} for i = 1, 1000 do t[i] = s end cmsgpack.pack(t)", Memory)]
-    [InlineData("cmsgpack.unpack(string.rep('\\145', 1e6))", Memory)]
+    [InlineData("cmsgpack.unpack(string.rep('\\145', 1e6))", "2000 levels")]
+    [InlineData("cmsgpack.unpack('\\221\\0\\4\\0\\0' .. string.rep('\\144', 2^18))", Memory)]
+    [InlineData("cjson.decode('[' .. string.rep('[],', 2^18) .. '1]')", Memory)]
     [InlineData("struct.size(string.rep(' ', 1e6))", Instructions)]
     [InlineData("coroutine.wrap(type)", "coroutine.wrap, which Firecloud does not provide")]
     [InlineData("os.clock()", "os.clock")]
@@ -167,7 +170,8 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("cjson.encode_max_depth(5)", "cjson.encode_max_depth")]
     [InlineData("redis.acl_check_cmd('GET', 'k')", "redis.acl_check_cmd")]
     [InlineData("local function f(...) return arg.n end f()", "table arg")]
-    [InlineData("string.format('%5s', string.char(0))", "Lua 5.4")]
+    [InlineData("for _ = 1, 2, 0 do end", "Lua 5.4")]
+    [InlineData("string.rep('a', 3000):match(string.rep('a?', 3000))", "2000 levels")]
     public async Task Script_is_stopped_and_writes_nothing_when_it_exceeds_a_limit(string body, string reason)
     {
         await using var client = await fixture.ConnectAsync();
@@ -244,7 +248,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
             interpreter.Start(script, [], [Encoding.ASCII.GetBytes($"{count}")], protocol: 2);
             var failure = Record.Exception(() =>
             {
-                while (interpreter.Resume() != LuaStep.Done) { }
+                while (interpreter.Resume(Stopwatch.GetTimestamp()) != LuaStep.Done) { }
             });
             if (interpreter.TryReset())
                 continue;

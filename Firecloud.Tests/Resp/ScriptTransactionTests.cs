@@ -1,5 +1,6 @@
 // Tests the atomicity and the order of scripts, alone and together with other commands.
 using System.Globalization;
+using System.Text.RegularExpressions;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 using static Firecloud.Tests.Resp.ScriptServerFixture;
@@ -20,6 +21,36 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
             : declaresKey ? ["EVAL", script, "1", key]
             : ["EVAL", script, "0"]);
         Assert.Equal(Enumerable.Range(1, 180), responses.Select(ParseInteger).Order());
+    }
+
+    [Theory]
+    [InlineData("redis.call('INCR', KEYS[1]) redis.call('HSET', KEYS[2], 'state', 'done')", 2)]
+    [InlineData("redis.call('HSET', KEYS[1], 'state', 'done')", 1)]
+    public async Task Script_runs_once_when_another_script_has_written_its_undeclared_key_as_a_declared_one(
+        string complete,
+        int keys
+    )
+    {
+        const string Remove = "redis.call('INCR', KEYS[1]) redis.call('DEL', ARGV[1])";
+        await using var client = await fixture.ConnectAsync();
+        var (queue, job) = (NewKey(), NewKey());
+        await client.ExecuteAsync("EVAL", Remove, "1", queue, job); // The node learns that the script uses undeclared keys.
+        await client.ExecuteAsync(
+            "EVAL",
+            "redis.call('INCR', KEYS[1]) redis.call('HSET', ARGV[1], 'state', 'new')",
+            "1",
+            queue,
+            job
+        );
+        await client.EvalAsync(complete, keys == 2 ? [queue, job] : [job]);
+        var runsBefore = await GetRunsAsync();
+
+        await client.ExecuteAsync("EVAL", Remove, "1", queue, job);
+
+        Assert.Equal(runsBefore + 1, await GetRunsAsync());
+
+        async Task<int> GetRunsAsync() =>
+            int.Parse(Regex.Match(await client.ExecuteAsync("INFO", "stats"), @"script_runs:(\d+)").Groups[1].Value, null);
     }
 
     [Fact]

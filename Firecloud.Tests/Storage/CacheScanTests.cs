@@ -1,6 +1,5 @@
 using System.Text;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Space;
 using Firecloud.Storage;
 using Xunit;

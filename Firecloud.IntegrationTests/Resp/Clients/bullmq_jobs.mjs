@@ -22,14 +22,19 @@ if (role === 'work') {
   // Each line of the input starts a run of that many milliseconds, which prints the number of its jobs. A new job replaces each
   // completed one, so that eight jobs per worker are in the queue until the time is up.
   const worker = new Worker('jobs', async () => {}, { connection, concurrency: Number(argument) });
+  const keptJobs = 1000;
   let [end, added, completed] = [0, 0, 0];
+  // The first run lasts until the queue has the completed jobs that it keeps.
+  let missingJobs = keptJobs - (await queue.getCompletedCount());
   const add = () => {
     added++;
-    queue.add('empty', {}, { removeOnComplete: true });
+    queue.add('empty', {}, { removeOnComplete: { count: keptJobs } });
   };
   worker.on('completed', () => {
-    if (performance.now() < end) add();
-    if (++completed === added) console.log(`${completed}`);
+    if (performance.now() < end || added < missingJobs) add();
+    if (++completed < added) return;
+    missingJobs = 0;
+    console.log(`${completed}`);
   });
   for await (const milliseconds of createInterface({ input: process.stdin })) {
     [end, added, completed] = [performance.now() + Number(milliseconds), 0, 0];

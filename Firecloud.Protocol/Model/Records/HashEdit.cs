@@ -10,6 +10,9 @@ namespace Firecloud.Protocol.Model;
 /// </summary>
 internal static class HashEdit
 {
+    // The space for the result of an increment, so that the buffer of a small edit need not grow.
+    private const int MaxSumBytes = 32;
+
     /// <summary>Returns true if the change modifies the fields of a hash.</summary>
     public static bool IsHashChange(UpdateChange change) => change is >= UpdateChange.HashSet and <= UpdateChange.HashAddDecimal;
 
@@ -53,7 +56,7 @@ internal static class HashEdit
         after = null;
         number = 0;
         // Only the fields from the first to the last change are merged. The others are copied as two blocks.
-        var output = new ArrayBufferWriter<byte>(Math.Max(1, fields.Length));
+        var output = new ArrayBufferWriter<byte>(fields.Length + MaxSumBytes);
         var old = new HashFields(before);
         var edits = new HashFields(fields);
         var hasOld = old.MoveNext();

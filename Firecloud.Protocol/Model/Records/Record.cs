@@ -213,7 +213,9 @@ internal sealed class Record
     /// </summary>
     public bool IsExpiryTombstone => IsTombstone && Modified > DedupWatermark && FindLastChange() is null;
 
-    /// <summary>Gets <see cref="DedupEntry.Evicted"/> if the record is the tombstone of an evicted value, and otherwise 0.</summary>
+    /// <summary>
+    /// Gets <see cref="DedupEntry.Evicted"/> if the record is the tombstone of an evicted value, and otherwise 0.
+    /// </summary>
     public long EvictionNumber => IsTombstone && FindLastChange()?.Number == DedupEntry.Evicted ? DedupEntry.Evicted : 0;
 
     /// <summary>Gets the expiration time in Unix milliseconds, or 0 if there is no value or the value never expires.</summary>

@@ -57,9 +57,10 @@ internal static class CommandTable
     ];
 
     // If a command is both implemented and listed as unsupported, the implementation takes precedence.
-    private static readonly FrozenDictionary<string, CommandSpec> ByName = Implemented
+    private static readonly FrozenDictionary<string, CommandSpec>.AlternateLookup<ReadOnlySpan<char>> ByName = Implemented
         .Concat(UnsupportedCommands.All.ExceptBy(Implemented.Select(c => c.Name), c => c.Name))
-        .ToFrozenDictionary(c => c.Name, StringComparer.OrdinalIgnoreCase);
+        .ToFrozenDictionary(c => c.Name, StringComparer.OrdinalIgnoreCase)
+        .GetAlternateLookup<ReadOnlySpan<char>>();
 
     /// <summary>Gets the supported commands, sorted by name.</summary>
     public static IReadOnlyList<CommandSpec> Supported { get; } = [.. Implemented.OrderBy(c => c.Name, StringComparer.Ordinal)];
@@ -72,7 +73,7 @@ internal static class CommandTable
             return null;
         Span<char> text = stackalloc char[MaxNameLength];
         var length = Encoding.Latin1.GetChars(name, text);
-        return ByName.GetAlternateLookup<ReadOnlySpan<char>>().TryGetValue(text[..length], out var spec) ? spec : null;
+        return ByName.TryGetValue(text[..length], out var spec) ? spec : null;
     }
 
     // The collection types share handlers, which derive the type from the group (see CommandSpec.RequiredKind).

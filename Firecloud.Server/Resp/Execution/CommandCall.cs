@@ -1,4 +1,5 @@
 using System.Text;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Limits;
@@ -23,6 +24,8 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
 
     // Stands in for an empty or oversized key. Such a request is always refused, so this placeholder is never sent.
     private static readonly Key PlaceholderKey = new([0]);
+
+    private static readonly OperationResult Skipped = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
 
     private RespRequest? _lastRequest;
     private string? _violation;
@@ -194,6 +197,34 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         FirstRequest = null;
         Fail(OperationResult.Refused(RefusalCode.BadRequest, _violation));
     }
+
+    /// <summary>Evaluates one of the command's operations. The caller must charge the processor time to the client.</summary>
+    /// <param name="request">The request, which receives the result.</param>
+    /// <param name="workspace">The transaction's local copy of the keys.</param>
+    /// <param name="interrupted">The operation that this method has suspended and will resume in its next call, or null.</param>
+    /// <param name="operation">The operation, or null if the command has skipped it.</param>
+    /// <returns>Null if the operation is done. Otherwise, pass the result to <see cref="FetchAsync"/> and call again.</returns>
+    public Phase? TryRun(RespRequest request, Workspace workspace, ref Operation? interrupted, out Operation? operation)
+    {
+        operation = interrupted ?? (request.CreateOperation is { } create ? create() : request.Operation);
+        if (operation is null)
+        {
+            request.Result = Skipped;
+            return null;
+        }
+        var phase = workspace.TryRun(request.Key, operation, out var result, mustBeShort: !IsLong);
+        request.Result = result;
+        interrupted = phase is null ? null : operation;
+        IsLong |= phase == Phase.LongOperation;
+        return phase;
+    }
+
+    /// <summary>
+    /// Fetches the B-tree pages that a suspended operation needs. The reads continue even if the client disconnects, because
+    /// other commands may need the same pages.
+    /// </summary>
+    public Task FetchAsync(Phase phase) =>
+        phase == Phase.LongOperation ? Task.CompletedTask : Server.Groups.SendAsync(phase, new Flow(Account.Flow.Principal));
 
     /// <summary>Replaces the response with the error for a result that is refused or unknown.</summary>
     public void Fail(in OperationResult result)

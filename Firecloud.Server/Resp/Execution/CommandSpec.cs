@@ -124,23 +124,30 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// The command group. This is a Redis group (connection, server, string, hash, list, set, sorted-set, stream, generic,
     /// transactions, scripting or pubsub), or "firecloud" for Firecloud's extensions.
     /// </summary>
-    public required string Group { get; init; }
+    public required string Group
+    {
+        get;
+        init
+        {
+            field = value;
+            RequiredKind = value switch
+            {
+                "string" => ValueKind.String,
+                "hash" => ValueKind.Hash,
+                "list" => ValueKind.List,
+                "set" => ValueKind.Set,
+                "sorted-set" => ValueKind.SortedSet,
+                "stream" => ValueKind.Stream,
+                _ => null,
+            };
+        }
+    }
 
     /// <summary>
     /// Gets the type of value that the command requires, or null if it accepts any type. On a key of another type, the command
     /// returns WRONGTYPE and changes nothing.
     /// </summary>
-    public ValueKind? RequiredKind =>
-        Group switch
-        {
-            "string" => ValueKind.String,
-            "hash" => ValueKind.Hash,
-            "list" => ValueKind.List,
-            "set" => ValueKind.Set,
-            "sorted-set" => ValueKind.SortedSet,
-            "stream" => ValueKind.Stream,
-            _ => null,
-        };
+    public ValueKind? RequiredKind { get; private init; }
 
     /// <summary>The Redis version that introduced the command, or the Firecloud version for a Firecloud extension.</summary>
     public string Since { get; init; } = "1.0.0";

@@ -1,6 +1,5 @@
 using System.Buffers;
 using Firecloud.Protocol.Collections;
-using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Limits;
@@ -18,11 +17,8 @@ internal sealed class PlannedCommand : StoreCommand
     // because it includes each page repeatedly and in full, although the page is only searched.
     private const int TreeCostDivisor = 8;
 
-    private static readonly OperationResult Skipped = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
-
     private readonly ResponseWriter _planned;
     private ResponseWriter _response;
-    private Operation? _interrupted; // The operation that TryRun has suspended and will resume in its next call.
 
     /// <param name="call">The command, which has been planned or rejected.</param>
     public PlannedCommand(CommandCall call)
@@ -68,31 +64,6 @@ internal sealed class PlannedCommand : StoreCommand
     /// </summary>
     public bool IsLongRead => Call.IsLong && !IsInExec && !Keys.Exists(use => use.MayWrite);
 
-    /// <summary>Evaluates one of the command's operations. The caller must charge the processor time to the client.</summary>
-    /// <param name="request">The request, which receives the result.</param>
-    /// <param name="workspace">The transaction's local copy of the keys.</param>
-    /// <param name="operation">The operation, or null if the command has skipped it.</param>
-    /// <returns>Null if the operation is done. Otherwise, pass the result to <see cref="FetchAsync"/> and call again.</returns>
-    public Phase? TryRun(RespRequest request, Workspace workspace, out Operation? operation)
-    {
-        operation = _interrupted ?? (request.CreateOperation is { } create ? create() : request.Operation);
-        var result = Skipped;
-        var phase = operation is null ? null : workspace.TryRun(request.Key, operation, out result, mustBeShort: !Call.IsLong);
-        request.Result = result;
-        _interrupted = phase is null ? null : operation;
-        Call.IsLong |= phase == Phase.LongOperation;
-        return phase;
-    }
-
-    /// <summary>
-    /// Fetches the B-tree pages that a suspended operation needs. The reads continue even if the client disconnects, because
-    /// other commands may need the same pages.
-    /// </summary>
-    public Task FetchAsync(Phase phase) =>
-        phase == Phase.LongOperation
-            ? Task.CompletedTask
-            : Call.Server.Groups.SendAsync(phase, new Flow(Call.Account.Flow.Principal));
-
     /// <inheritdoc/>
     public override async ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline)
     {
@@ -100,7 +71,7 @@ internal sealed class PlannedCommand : StoreCommand
         var selectedBefore = workspace.SelectedBytes;
         var pagesBefore = workspace.PageBytes;
         var hasDependentWrite = false;
-        _interrupted = null;
+        Operation? interrupted = null;
         for (var request = Call.FirstRequest; request is not null; )
         {
             if (IsLongRead && !pipeline.RunsAlone)
@@ -112,14 +83,14 @@ internal sealed class PlannedCommand : StoreCommand
                 GetCost(request.CreateOperation is not null || request.Operation is CollectionOperation)
             );
             var processedBefore = workspace.ProcessedBytes;
-            var phase = TryRun(request, workspace, out _);
+            var phase = Call.TryRun(request, workspace, ref interrupted, out _);
             var kind = workspace.GetKind(request.Key);
             var processedBytes = (workspace.ProcessedBytes - processedBefore) / (ValueKinds.IsTree(kind) ? TreeCostDivisor : 1);
             if (Call.GetStepCost(processedBytes) != StepCost.Negligible)
                 step.End();
             if (phase is not null)
             {
-                await FetchAsync(phase);
+                await Call.FetchAsync(phase);
                 continue;
             }
             if (request.Result.Kind == ResultKind.Refused)

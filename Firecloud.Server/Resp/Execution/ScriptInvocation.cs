@@ -185,17 +185,21 @@ internal sealed class ScriptInvocation : StoreCommand
         );
 
     /// <summary>
-    /// Prepares for the script's access to a key that is not declared in KEYS, and prefetches its value if needed.
+    /// Records the script's access to a key. Returns false if <see cref="FetchHintAsync"/> must be called first.
     /// </summary>
-    public async ValueTask ProvideAsync(Workspace workspace, Key key, CommandSpec command)
+    public bool TryProvide(Workspace workspace, Key key, CommandSpec command)
     {
         if (_declaredKeys.Contains(key))
-            return;
+            return true;
         Script.UsesUndeclaredKeys = true;
         if (Call.TracksReads && command.Flags.HasFlag(CommandFlags.ReadOnly))
             Call.Client.Notifications.Tracking?.OnUndeclaredRead(key, isAlreadyRead: workspace.Contains(key));
-        if (!workspace.WantsHints || workspace.Contains(key))
-            return;
+        return !workspace.WantsHints || workspace.Contains(key);
+    }
+
+    /// <summary>Prefetches the value of a key that is not declared in KEYS.</summary>
+    public async Task FetchHintAsync(Workspace workspace, Key key)
+    {
         // The value serves only as a guess, so read it without waiting for a lock. Waiting could deadlock, because the lock
         // holder may be waiting for this script's locks.
         var peek = new Phase(

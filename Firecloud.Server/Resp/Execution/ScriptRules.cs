@@ -13,7 +13,7 @@ internal static class ScriptRules
     /// <remarks>This includes unknown commands, because a newer Redis version or a module may provide them.</remarks>
     public static CommandRefusal? FindUnsupported(CommandCall call)
     {
-        if (IsForbiddenByRedis(call))
+        if ((call.Spec.Subcommands.Count == 0 && IsAllowed(call)) || IsForbiddenByRedis(call))
             return null;
         if (CommandRefusal.FindUnsupported(call) is { } refusal)
             return refusal with { Prefix = $"ERR Unknown Redis command called from script: '{RespErrors.Excerpt(call[0])}'." };

@@ -1,6 +1,5 @@
-using System.Buffers;
 using System.Diagnostics;
-using System.Text;
+using System.Runtime.InteropServices;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -21,15 +20,18 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
 
     private readonly Dictionary<Key, int> _writtenBytesByKey = [];
     private readonly HashSet<byte[]> _channels = new(BytesComparer.Instance);
-    private readonly BoundedBuffer _response = new(invocation.Call.Server.Settings.Scripts);
+    private LuaInterpreter? _interpreter;
+    private RespWriter? _writer;
     private long _retainedBytes; // The size of the written values and of the messages.
     private long _chargedBytes;
     private int _database = invocation.Call.Database;
     private bool _writesOtherDatabase;
-    private (PlannedCommand Command, RespRequest Request, Phase Phase)? _interrupted; // A suspended command to resume.
+    private CommandCall? _command; // The command for whose response the script is waiting.
+    private (RespRequest Request, Phase Phase)? _interrupted; // The suspended request of that command.
+    private Operation? _interruptedOperation;
 
     /// <summary>Gets the response of the script, encoded as RESP.</summary>
-    public byte[] Response => field ??= _response.ToArray();
+    public byte[] Response { get; private set; } = [];
 
     /// <summary>Gets the keys that the script's write commands have used, and the channels to which it has published.</summary>
     public byte[][] WrittenKeys => [.. _writtenBytesByKey.Keys.Select(key => DatabaseKeys.ToName(key.Bytes)), .. _channels];
@@ -54,6 +56,13 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
 
     private ScriptSettings Settings => Client.Server.Settings.Scripts;
 
+    private bool IsNextStepExpensive =>
+        _command is { Spec.IsExpensive: true } or { IsLong: true }
+        || (_interpreter?.HasLargeObjects ?? invocation.Script.IsLarge);
+
+    // An expensive step runs on the work queue, so that it does not block other clients.
+    private bool MustChangeThread => IsNextStepExpensive && !Client.Server.Work.IsCurrentThread;
+
     /// <summary>
     /// Runs the script to completion. As in Redis, a script error becomes the response and does not roll back earlier writes.
     /// </summary>
@@ -65,65 +74,69 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     {
         var user = invocation.User;
         await user.Running.WaitAsync(Client.Account.Terminated);
-        LuaInterpreter? interpreter = null;
         try
         {
-            var step = LuaStep.Paused;
             var time = TimeSpan.Zero;
-            while (step != LuaStep.Done)
+            for (var isDone = false; !isDone; )
             {
-                var command = _interrupted?.Command;
-                if (command is not null)
-                    await command.FetchAsync(_interrupted!.Value.Phase);
-                else if (step is LuaStep.Call or LuaStep.ProtectedCall)
-                    command = Measure(() => Plan(interpreter!), ref time);
-                foreach (var use in command?.Keys ?? [])
-                    await invocation.ProvideAsync(workspace, use.Key, command!.Call.Spec);
-                if (command?.Call.Message is { } pending && invocation.Script.MayUseReceiverCount)
-                    pending.Receivers = await ReceiverCounts.For(workspace).GetAsync(Client, pending.Message.Channel);
-                var isExpensive =
-                    command?.Call is { Spec.IsExpensive: true } or { IsLong: true }
-                    || (interpreter?.HasLargeObjects ?? invocation.Script.IsLarge);
-                if (user.TakeTurnIfDue(invocation.Flow, isExpensive) is { } turn && !await turn)
+                if (_command is not null)
+                    await PrepareAsync(_command);
+                if (user.TakeTurnIfDue(invocation.Flow, IsNextStepExpensive) is { } turn && !await turn)
                     throw new OperationCanceledException();
-                CheckLimits(time, interpreter?.MemoryBytes ?? 0);
-                step = Measure(() => Advance(ref interpreter, step, command), ref time);
+                CheckLimits(time, _interpreter?.MemoryBytes ?? 0);
+                var startedAt = Stopwatch.GetTimestamp();
+                try
+                {
+                    isDone = RunSlice(startedAt);
+                }
+                finally
+                {
+                    var elapsed = user.Charge(startedAt);
+                    time += elapsed < MaxCountedStep ? elapsed : MaxCountedStep;
+                }
             }
         }
         finally
         {
             var startedAt = Stopwatch.GetTimestamp();
-            if (interpreter is not null)
-                user.Return(interpreter);
+            if (_interpreter is not null)
+                user.Return(_interpreter);
             user.Charge(startedAt);
             user.Running.Release();
             Client.Account.SetUsage(ref _chargedBytes, 0);
         }
     }
 
-    private T Measure<T>(Func<T> action, ref TimeSpan total)
+    // Reads what a command needs from outside the workspace.
+    private async Task PrepareAsync(CommandCall command)
     {
-        var startedAt = Stopwatch.GetTimestamp();
-        try
+        if (_interrupted is (_, var phase))
+            await command.FetchAsync(phase);
+        for (var request = command.FirstRequest; request is not null; request = request.Next)
         {
-            return action();
+            if (!invocation.TryProvide(workspace, request.Key, command.Spec))
+                await invocation.FetchHintAsync(workspace, request.Key);
         }
-        finally
+        if (command.Message is { } pending && invocation.Script.MayUseReceiverCount)
+            pending.Receivers = await ReceiverCounts.For(workspace).GetAsync(Client, pending.Message.Channel);
+    }
+
+    private bool TryPrepare(CommandCall call)
+    {
+        for (var request = call.FirstRequest; request is not null; request = request.Next)
         {
-            var elapsed = invocation.User.Charge(startedAt);
-            total += elapsed < MaxCountedStep ? elapsed : MaxCountedStep;
+            if (!invocation.TryProvide(workspace, request.Key, call.Spec))
+                return false;
         }
+        return call.Message is null || !invocation.Script.MayUseReceiverCount;
     }
 
     private void CheckLimits(TimeSpan time, long interpreterBytes)
     {
-        if (
-            !Client.Account.SetUsage(ref _chargedBytes, interpreterBytes + _retainedBytes + _response.Length)
-            || invocation.Flow.IsClosed
-        )
+        if (!Client.Account.SetUsage(ref _chargedBytes, interpreterBytes + _retainedBytes) || invocation.Flow.IsClosed)
             throw new OperationCanceledException();
         if (_retainedBytes > Settings.MaxMemoryBytes)
-            throw LuaInterpreter.CreateMemoryError(Settings);
+            throw LuaInterpreter.CreateMemoryError(Settings.MaxMemoryBytes);
         if (time.TotalMilliseconds > Settings.MaxTimeMs)
             throw new ScriptStoppedException(
                 $"The script ran for more than {Settings.MaxTimeMs} ms (firecloud.resp.scripts.max-time). Do less work in each script."
@@ -132,36 +145,38 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
             throw new ScriptStoppedException(invocation.CreateTimeout());
     }
 
-    // Handles the request for which the script has yielded, such as redis.call, and resumes the script until it yields again.
-    private LuaStep Advance(ref LuaInterpreter? interpreter, LuaStep step, PlannedCommand? command)
+    // Runs the script and its commands until the time slice ends or a step must wait. Returns true if the script has ended.
+    private bool RunSlice(long startedAt)
     {
-        if (interpreter is null)
+        if (_interpreter is null)
         {
-            interpreter = invocation.User.Rent();
-            interpreter.Start(invocation.Script, invocation.KeyArguments, invocation.Arguments, invocation.Protocol);
+            _interpreter = invocation.User.Rent();
+            _interpreter.Start(invocation.Script, invocation.KeyArguments, invocation.Arguments, invocation.Protocol);
         }
-        if (command is not null && !TryEvaluate(command))
-            return step;
-        if (step == LuaStep.Hash)
-            interpreter.Respond(Encoding.ASCII.GetBytes(Script.ComputeHash(interpreter.GetRequest()[0])));
-        else if (step == LuaStep.Pack)
-            interpreter.Pack();
-        else if (step == LuaStep.Unpack)
-            interpreter.Unpack();
-        else if (command is not null)
-            interpreter.Respond(Encode(command, interpreter.CallProtocol));
-        // Large Lua objects can make the next step slow, so pause and move to the work queue instead of blocking other clients.
-        if (interpreter.HasLargeObjects && !Client.Server.Work.IsCurrentThread)
-            return LuaStep.Paused;
-        step = interpreter.Resume();
-        if (step is LuaStep.Output or LuaStep.Done)
-            interpreter.WriteResponse(_response);
-        return step;
+        do
+        {
+            if (_command is not null && !TryEvaluate(_command))
+                return false;
+            if (_command is not null)
+                Respond(_command, _interpreter);
+            _command = null;
+            var step = MustChangeThread ? LuaStep.Paused : _interpreter.Resume(startedAt);
+            if (step == LuaStep.Done)
+                Response = _interpreter.Buffer.Span.ToArray();
+            if (step != LuaStep.Call)
+                return step == LuaStep.Done;
+            if (_interpreter.TakeCommand() is { } arguments)
+                _command = Plan(arguments);
+        } while (
+            (_command is null || TryPrepare(_command))
+            && !MustChangeThread
+            && Stopwatch.GetTimestamp() - startedAt < LuaBudget.SliceTicks
+        );
+        return false;
     }
 
-    private PlannedCommand Plan(LuaInterpreter interpreter)
+    private CommandCall Plan(byte[][] arguments)
     {
-        var arguments = interpreter.GetRequest();
         var call = new CommandCall(Client, Client.Server.FindCommand(arguments[0]) ?? CommandSpec.Unknown, arguments)
         {
             IsInScript = true,
@@ -181,32 +196,34 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         else
             call.Response = Responses.Fail(rejection);
         _database = call.Database;
-        return new PlannedCommand(call);
+        return call;
     }
 
-    private byte[] Encode(PlannedCommand command, int protocol)
+    // The buffer limits the size, because even a short command can return a huge response, such as MGET with a repeated key.
+    private void Respond(CommandCall command, LuaInterpreter interpreter)
     {
-        var buffer = new BoundedBuffer(Settings);
-        var writer = new RespWriter(buffer) { Protocol = protocol };
+        var writer = _writer ??= new RespWriter(interpreter.Buffer);
+        writer.Protocol = interpreter.CallProtocol;
+        writer.FirstError = null;
         for (command.Response(writer); writer.HasPending; writer.WritePending())
             writer.ResetBytesWritten();
         // The author of a script does not expect an error that Redis never raises, so the script must not continue after it.
         if (writer.FirstError is { } error && !RespErrors.IsRaisedByRedis(error))
             throw new ScriptStoppedException(error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..]);
-        if (command.Call.Message is { } message)
+        if (command.Message is { } message)
         {
             Messages.Add(message);
-            _channels.Add(command.Call[1]);
-            _retainedBytes += command.Call.Arguments.Sum(argument => argument.Length + (8L * RespParser.ArgumentOverheadBytes));
+            _channels.Add(command[1]);
+            _retainedBytes += command.Arguments.Sum(argument => argument.Length + (8L * RespParser.ArgumentOverheadBytes));
         }
-        return buffer.ToArray();
     }
 
-    private bool TryEvaluate(PlannedCommand command)
+    private bool TryEvaluate(CommandCall command)
     {
-        for (var request = _interrupted?.Request ?? command.Call.FirstRequest; request is not null; request = request.Next)
+        for (var request = _interrupted?.Request ?? command.FirstRequest; request is not null; request = request.Next)
         {
-            _interrupted = command.TryRun(request, workspace, out var operation) is { } phase ? (command, request, phase) : null;
+            var phase = command.TryRun(request, workspace, ref _interruptedOperation, out var operation);
+            _interrupted = phase is null ? null : (request, phase);
             if (_interrupted is not null)
                 return false;
             if (workspace.Violation is { } violation)
@@ -221,32 +238,12 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
 
     private void CountWrite(Key key)
     {
-        var bytes = key.Length + (workspace.Run(key, Operation.Get).Value?.Length ?? 0);
-        _retainedBytes = _retainedBytes + bytes - _writtenBytesByKey.GetValueOrDefault(key);
-        _writtenBytesByKey[key] = bytes;
+        var bytes = key.Length + workspace.GetValueBytes(key);
+        ref var countedBytes = ref CollectionsMarshal.GetValueRefOrAddDefault(_writtenBytesByKey, key, out _);
+        _retainedBytes += bytes - countedBytes;
+        countedBytes = bytes;
         _writesOtherDatabase |= DatabaseKeys.GetNumber(key.Span) != invocation.Call.Database;
         if (_retainedBytes > Settings.MaxMemoryBytes)
-            throw LuaInterpreter.CreateMemoryError(Settings);
-    }
-
-    // Limits the response size, because even a short command can return a huge response, such as MGET with a repeated key.
-    private sealed class BoundedBuffer(ScriptSettings settings) : IBufferWriter<byte>
-    {
-        private readonly ArrayBufferWriter<byte> _buffer = new();
-
-        public int Length => _buffer.WrittenCount;
-
-        public void Advance(int count)
-        {
-            _buffer.Advance(count);
-            if (_buffer.WrittenCount > settings.MaxMemoryBytes)
-                throw LuaInterpreter.CreateMemoryError(settings);
-        }
-
-        public Memory<byte> GetMemory(int sizeHint = 0) => _buffer.GetMemory(sizeHint);
-
-        public Span<byte> GetSpan(int sizeHint = 0) => _buffer.GetSpan(sizeHint);
-
-        public byte[] ToArray() => _buffer.WrittenSpan.ToArray();
+            throw LuaInterpreter.CreateMemoryError(Settings.MaxMemoryBytes);
     }
 }

@@ -21,7 +21,7 @@ internal static class LuaLibrary
         // musl loads the library although it lacks some functions of glibc, and the first call of one would end the process.
         if (OperatingSystem.IsLinux() && !HasGlibc())
             return $"{problem}, because the native library of Lua needs glibc. Use a distribution such as Debian or Ubuntu.";
-        return NativeLibrary.TryLoad("lua54", typeof(Lua).Assembly, searchPath: null, out _)
+        return NativeLibrary.TryLoad(LuaApi.Library, typeof(Lua).Assembly, searchPath: null, out _)
             ? null
             : $"{problem}, because the native library of Lua cannot be loaded. Install a build for this platform (see docs/reference/artifacts.md).";
     }

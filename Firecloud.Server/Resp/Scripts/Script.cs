@@ -19,20 +19,23 @@ internal sealed partial class Script
     private const int MaxLocals = 2048;
 
     // Prepended to every script to receive its arguments: the globals, helpers for the operators .., # and %, and a table that
-    // records the line of the latest return statement (see base.lua). _ENV is local, so that a script cannot replace the globals
-    // of its later runs. The semicolon prevents a script from extending this statement, in which the local _ENV is not yet in
-    // scope.
+    // records the line of the latest return statement (see sandbox.lua). _ENV is local, so that a script cannot replace the
+    // globals of its later runs. The semicolon prevents a script from extending this statement, in which the local _ENV is not
+    // yet in scope.
     private const string Prologue = "local _ENV, __join, __len51, __mod51, __returned = ...; ";
 
     private Script(string hash, ReadOnlyMemory<byte> source, bool isReadOnly)
     {
         Hash = hash;
+        HashBytes = Encoding.ASCII.GetBytes(hash);
         Source = source;
         IsReadOnly = isReadOnly;
     }
 
     /// <summary>Gets the SHA-1 hash of the original text, in lower-case hexadecimal digits.</summary>
     public string Hash { get; }
+
+    public byte[] HashBytes { get; }
 
     /// <summary>Gets the original text without its header. The translation is not kept, because it can be much larger.</summary>
     public ReadOnlyMemory<byte> Source { get; }
@@ -55,7 +58,7 @@ internal sealed partial class Script
     public bool Publishes { get; set; }
 
     /// <summary>Returns the hash by which the Redis protocol identifies a script.</summary>
-    public static string ComputeHash(byte[] text) =>
+    public static string ComputeHash(ReadOnlySpan<byte> text) =>
 #pragma warning disable CA5350 // The protocol requires SHA-1, and each user has a separate cache.
         Convert.ToHexStringLower(SHA1.HashData(text));
 #pragma warning restore CA5350
@@ -162,6 +165,7 @@ internal sealed partial class Script
         {
             ".." => " .. __join .. ",
             "#" => " __len51 ^ ",
+            ['#', ..] => $"({token} + 0.0)",
             "%" => "% __mod51 ^ ",
             "return" => $"__returned.line = {line} return",
             // Lua 5.1 ignores a backslash that starts no escape sequence.
@@ -170,11 +174,11 @@ internal sealed partial class Script
             _ => token,
         };
 
-    // Matches a long string or comment, a line comment, a quoted string, a name, a number, #, %, or a run of dots or colons. An
-    // unterminated string extends to the end, so that the time is linear. The tokens must end where those of Lua do, or the
-    // limits could be evaded.
+    // Matches a long string or comment, a line comment, a quoted string, a name, a number, a run of dots or colons, %, or #,
+    // which includes its operand if that is only a name. An unterminated string extends to the end, so that the time is linear.
+    // The tokens must end where those of Lua do, or the limits could be evaded.
     [GeneratedRegex(
-        """(?:--)?\[(=*)\[.*?(?:\]\1\]|\z)|--[^\r\n]*|"(?>[^"\\]+|\\.)*"?|'(?>[^'\\]+|\\.)*'?|[A-Za-z_][A-Za-z0-9_]*|0[xX](?:[pP][+-]|[A-Za-z0-9_.])*|\.?[0-9](?:[eE][+-]|[A-Za-z0-9_.])*|\.{2,3}|::|[#%]""",
+        """(?:--)?\[(=*)\[.*?(?:\]\1\]|\z)|--[^\r\n]*|"(?>[^"\\]+|\\.)*"?|'(?>[^'\\]+|\\.)*'?|[A-Za-z_][A-Za-z0-9_]*|0[xX](?:[pP][+-]|[A-Za-z0-9_.])*|\.?[0-9](?:[eE][+-]|[A-Za-z0-9_.])*|\.{2,3}|::|#(?>[A-Za-z_][A-Za-z0-9_]*)(?=\s*(?:[A-Za-z)\]},;+*/%<>=~]|-[^-]|\.\.|\z))|[#%]""",
         RegexOptions.Singleline
     )]
     private static partial Regex Token();

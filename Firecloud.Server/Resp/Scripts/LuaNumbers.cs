@@ -1,0 +1,127 @@
+using System.Globalization;
+using System.Text;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Server.Resp.Scripts;
+
+/// <summary>Converts numbers as Lua 5.1 does with the C library on x86-64. All its numbers are floating-point numbers.</summary>
+internal static class LuaNumbers
+{
+    public const int MaxTextBytes = 32;
+
+    private const double TwoToThe63 = 9223372036854775808.0;
+
+    public static ReadOnlySpan<byte> WhiteSpace => " \t\n\v\f\r"u8;
+
+    public static long Truncate(double number) => number is >= -TwoToThe63 and < TwoToThe63 ? (long)number : long.MinValue;
+
+    /// <summary>Returns the bits of a number's conversion to an unsigned integer.</summary>
+    public static long TruncateUnsigned(double number) =>
+        number >= TwoToThe63 ? Truncate(number - TwoToThe63) ^ long.MinValue : Truncate(number);
+
+    /// <summary>Returns the part of a string that a C function would see.</summary>
+    public static ReadOnlySpan<byte> BeforeZero(ReadOnlySpan<byte> text) =>
+        text.IndexOf((byte)0) is >= 0 and var length ? text[..length] : text;
+
+    /// <summary>Formats a number with 14 digits, as scripts see it, or with all 17 digits.</summary>
+    public static ReadOnlySpan<byte> Format(LuaStack lua, double number, Span<byte> buffer, bool isExact = false)
+    {
+        var magnitude = Math.Abs(number);
+        if (double.IsInteger(number) && magnitude < (isExact ? 1e17 : 1e14) && (number != 0 || !double.IsNegative(number)))
+            return ((long)number).TryFormat(buffer, out var digits, provider: CultureInfo.InvariantCulture)
+                ? buffer[..digits]
+                : [];
+        // The shortest text that identifies a number is also its rounded text, unless it has too many digits.
+        var isPlain = !isExact && magnitude is >= 1e-4 and < 1e14;
+        if (isPlain && number.TryFormat(buffer[..14], out var length, provider: CultureInfo.InvariantCulture))
+            return buffer[..length];
+        return lua.FormatNatively(isExact ? "%.17g"u8 : "%.14g"u8, number);
+    }
+
+    /// <summary>Parses a number that white space may surround.</summary>
+    public static bool TryParse(LuaStack lua, ReadOnlySpan<byte> text, out double number)
+    {
+        lua.Budget.Charge(text.Length / 4);
+        text = BeforeZero(text).Trim(WhiteSpace);
+        return Scan(lua, text, out number) == text.Length && !text.IsEmpty;
+    }
+
+    /// <summary>Parses the number at the start of a text as strtod does, and returns its length, or 0 if there is none.</summary>
+    public static int Scan(LuaStack lua, ReadOnlySpan<byte> text, out double number)
+    {
+        var start = text is [(byte)'-' or (byte)'+', ..] ? 1 : 0;
+        var length = ScanMagnitude(lua, text[start..], out number);
+        number = double.CopySign(number, text is [(byte)'-', ..] ? -1 : 1);
+        return length == 0 ? 0 : start + length;
+    }
+
+    /// <summary>Parses an integer as strtoul does: the result is unsigned, and is the largest value after an overflow.</summary>
+    public static bool TryParse(ReadOnlySpan<byte> text, int radix, out double number)
+    {
+        text = BeforeZero(text).Trim(WhiteSpace);
+        var digits = text is [(byte)'-' or (byte)'+', ..] ? text[1..] : text;
+        digits = radix == 16 && StartsWith(digits, "0x") ? digits[2..] : digits;
+        var magnitude = UInt128.Zero;
+        foreach (var digit in digits)
+            magnitude = magnitude > ulong.MaxValue ? magnitude : (magnitude * (uint)radix) + (uint)GetDigit(digit);
+        number = magnitude > ulong.MaxValue ? ulong.MaxValue : (ulong)(text is [(byte)'-', ..] ? -magnitude : magnitude);
+        return !digits.IsEmpty && SkipDigits(digits, 0, radix) == digits.Length;
+    }
+
+    public static bool StartsWith(ReadOnlySpan<byte> text, string word) =>
+        text.Length >= word.Length && Ascii.EqualsIgnoreCase(text[..word.Length], word);
+
+    private static unsafe int ScanMagnitude(LuaStack lua, ReadOnlySpan<byte> text, out double number)
+    {
+        if (text is [> (byte)'9', ..])
+        {
+            number = StartsWith(text, "nan") ? double.NaN : double.PositiveInfinity;
+            return StartsWith(text, "infinity") ? 8
+                : StartsWith(text, "inf") || double.IsNaN(number) ? 3
+                : 0;
+        }
+        if (StartsWith(text, "0x") && SkipNumeral(text, 2, 16, 'p') is > 2 and var end)
+        {
+            // Without an exponent, Lua 5.4 would parse an integer, which wraps around.
+            var exponent = text[..end].ContainsAny("pP"u8) ? "\0"u8 : "p0\0"u8;
+            fixed (byte* numeral = (byte[])[.. text[..end], .. exponent])
+                Invariant.That(LuaApi.lua_stringtonumber(lua.L, numeral) != 0);
+            number = lua.ToNumber(-1);
+            lua.Pop();
+            return end;
+        }
+        var length = SkipNumeral(text, 0, 10, 'e');
+        number =
+            length == 0 ? 0
+            : length <= 15 && long.TryParse(text[..length], NumberStyles.None, CultureInfo.InvariantCulture, out var whole)
+                ? whole
+            : double.Parse(text[..length], NumberStyles.Float, CultureInfo.InvariantCulture);
+        return length;
+    }
+
+    private static int SkipNumeral(ReadOnlySpan<byte> text, int start, int radix, char exponentLetter)
+    {
+        var end = SkipDigits(text, start, radix);
+        var hasPoint = text[end..] is [(byte)'.', ..];
+        end = hasPoint ? SkipDigits(text, end + 1, radix) : end;
+        if (end - start == (hasPoint ? 1 : 0))
+            return start;
+        if (end == text.Length || (text[end] | 0x20) != exponentLetter)
+            return end;
+        var exponentStart = text[(end + 1)..] is [(byte)'-' or (byte)'+', ..] ? end + 2 : end + 1;
+        var exponentEnd = SkipDigits(text, exponentStart, 10);
+        return exponentEnd > exponentStart ? exponentEnd : end;
+    }
+
+    private static int SkipDigits(ReadOnlySpan<byte> text, int position, int radix)
+    {
+        while (position < text.Length && GetDigit(text[position]) < radix)
+            position++;
+        return position;
+    }
+
+    private static int GetDigit(byte character) =>
+        char.IsAsciiDigit((char)character) ? character - '0'
+        : char.IsAsciiLetter((char)character) ? (character | 0x20) - 'a' + 10
+        : byte.MaxValue;
+}

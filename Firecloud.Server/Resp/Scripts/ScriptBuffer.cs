@@ -1,0 +1,96 @@
+using System.Buffers;
+using KeraLua;
+
+namespace Firecloud.Server.Resp.Scripts;
+
+/// <summary>An encoded entry of a map, and its position in the order of the keys.</summary>
+/// <param name="Start">The offset of the entry in the buffer.</param>
+/// <param name="End">The offset after the entry.</param>
+/// <param name="Name">The part of the buffer by which string keys are ordered.</param>
+/// <param name="KeyType">The type of the key, which is compared first.</param>
+/// <param name="Number">The value by which other keys are ordered.</param>
+internal readonly record struct MapEntry(int Start, int End, Range Name, LuaType KeyType = LuaType.String, double Number = 0);
+
+/// <summary>Holds the string or the response that a library function is building, up to the memory limit of a script.</summary>
+internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
+{
+    private const int InitialBytes = 4096;
+    private const int MaxIdleBytes = 128 << 10;
+
+    private byte[] _bytes = ArrayPool<byte>.Shared.Rent(InitialBytes);
+
+    public int Length { get; set; }
+
+    public int Capacity => _bytes.Length;
+
+    public ReadOnlySpan<byte> Span => _bytes.AsSpan(0, Length);
+
+    public ReadOnlyMemory<byte> Memory => _bytes.AsMemory(0, Length);
+
+    /// <summary>Releases the memory of a large result.</summary>
+    public void Trim()
+    {
+        Length = 0;
+        if (Capacity > MaxIdleBytes)
+            Resize(InitialBytes);
+    }
+
+    public void Write(byte value) => Append(1)[0] = value;
+
+    public void Write(ReadOnlySpan<byte> bytes) => bytes.CopyTo(Append(bytes.Length));
+
+    /// <summary>Extends the contents, and returns the added bytes, which the caller must set.</summary>
+    public Span<byte> Append(long count)
+    {
+        Ensure(count);
+        Length += (int)count;
+        return _bytes.AsSpan(Length - (int)count, (int)count);
+    }
+
+    /// <summary>
+    /// Sorts the last entries of the buffer by their keys. The order of a table's keys differs between interpreters, but scripts
+    /// compare the encodings of equal tables.
+    /// </summary>
+    public void Sort(Span<MapEntry> entries)
+    {
+        var start = entries[0].Start;
+        var copy = ArrayPool<byte>.Shared.Rent(Length - start);
+        Span[start..].CopyTo(copy);
+        entries.Sort(Compare);
+        Length = start;
+        foreach (var entry in entries)
+            Write(copy.AsSpan(entry.Start - start, entry.End - entry.Start));
+        ArrayPool<byte>.Shared.Return(copy);
+    }
+
+    public void Advance(int count) => Length += count;
+
+    public Memory<byte> GetMemory(int sizeHint = 0)
+    {
+        Ensure(Math.Max(1, sizeHint));
+        return _bytes.AsMemory(Length);
+    }
+
+    public Span<byte> GetSpan(int sizeHint = 0) => GetMemory(sizeHint).Span;
+
+    private int Compare(MapEntry left, MapEntry right) =>
+        left.KeyType != right.KeyType ? left.KeyType - right.KeyType
+        : left.KeyType == LuaType.String ? Span[left.Name].SequenceCompareTo(Span[right.Name])
+        : left.Number.CompareTo(right.Number);
+
+    private void Ensure(long count)
+    {
+        if (count > maxBytes - Length)
+            throw LuaInterpreter.CreateMemoryError(maxBytes);
+        if (count > Capacity - Length)
+            Resize(Length + (int)count);
+    }
+
+    private void Resize(int minBytes)
+    {
+        var previous = _bytes;
+        _bytes = ArrayPool<byte>.Shared.Rent(minBytes);
+        previous.AsSpan(0, Length).CopyTo(_bytes);
+        ArrayPool<byte>.Shared.Return(previous);
+    }
+}
