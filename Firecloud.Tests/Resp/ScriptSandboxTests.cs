@@ -160,6 +160,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("cmsgpack.unpack(string.rep('\\145', 1e6))", "2000 levels")]
     [InlineData("cmsgpack.unpack('\\221\\0\\4\\0\\0' .. string.rep('\\144', 2^18))", Memory)]
     [InlineData("cjson.decode('[' .. string.rep('[],', 2^18) .. '1]')", Memory)]
+    [InlineData("local t = {x = 1} for i = 1, 4e4 do t[i] = 1 end local s = ('x'):rep(1e6) cjson.encode(t)", Memory)]
     [InlineData("struct.size(string.rep(' ', 1e6))", Instructions)]
     [InlineData("coroutine.wrap(type)", "coroutine.wrap, which Firecloud does not provide")]
     [InlineData("os.clock()", "os.clock")]

@@ -29,6 +29,7 @@ internal static class BaseLibrary
         var text = lua.GetString(1);
         if (radix is < 2 or > 36)
             throw lua.BadArgument(2, "base out of range");
+        lua.ChargeValue(text.Length);
         return LuaNumbers.TryParse(text, (int)radix, out var integer) ? lua.Push(integer) : lua.PushNil();
     }
 

@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using KeraLua;
 using static Firecloud.Server.Resp.Scripts.LuaApi;
@@ -132,7 +133,7 @@ internal static class JsonLibrary
             lua.Buffer.Write(keyType == LuaType.Number ? "\":"u8 : ":"u8);
             WriteValue(lua, lua.Top, depth + 1);
             lua.Buffer.Write((byte)',');
-            lua.Entries.Add(new MapEntry(start, lua.Buffer.Length, start..(lua.Buffer.Length - 1)));
+            TableShape.AddEntry(lua, new MapEntry(start, lua.Buffer.Length, start..(lua.Buffer.Length - 1)));
         }
         var lastCommaBytes = lua.Entries.Count > firstEntry ? 1 : 0;
         TableShape.SortEntries(lua, firstEntry);
@@ -159,6 +160,14 @@ internal static class TableShape
         return (count, length);
     }
 
+    /// <summary>Adds to <see cref="LuaStack.Entries"/>, which counts toward the memory limit.</summary>
+    public static void AddEntry(LuaStack lua, MapEntry entry)
+    {
+        if (lua.Entries.Count == lua.Entries.Capacity)
+            lua.Reserve((2L * lua.Entries.Capacity * Unsafe.SizeOf<MapEntry>()) + lua.Buffer.Length);
+        lua.Entries.Add(entry);
+    }
+
     /// <summary>Sorts the encoded entries of the innermost map, and removes them from <see cref="LuaStack.Entries"/>.</summary>
     public static void SortEntries(LuaStack lua, int first)
     {
@@ -166,7 +175,8 @@ internal static class TableShape
         if (entries.Length > 1)
         {
             lua.ChargeValue(lua.Buffer.Length - entries[0].Start);
-            lua.Buffer.Sort(entries);
+            lua.Reserve(2L * lua.Buffer.Length);
+            lua.Buffer.Sort(entries, lua.Budget);
         }
         CollectionsMarshal.SetCount(lua.Entries, first);
     }

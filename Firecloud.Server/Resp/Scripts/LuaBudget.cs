@@ -7,7 +7,7 @@ using static Firecloud.Server.Resp.Scripts.LuaApi;
 namespace Firecloud.Server.Resp.Scripts;
 
 /// <summary>
-/// Ends a library function that has outlasted its time slice, so that it can start again as a <see cref="LongCall"/>.
+/// Ends a library function that has outlasted its time slice, so that it can restart as a <see cref="LongCall"/>.
 /// </summary>
 #pragma warning disable CA1032, CA1064 // The exception never leaves the interpreter.
 internal sealed class SliceEndedException : Exception;
@@ -38,11 +38,11 @@ internal sealed class LuaBudget(long maxInstructions)
     public long Instructions { get; set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether the running library function may be abandoned and started again.
+    /// Gets or sets a value indicating whether the running library function may be abandoned and restarted.
     /// </summary>
     public bool MayRestart { get; set; }
 
-    /// <summary>Gets or sets the call that runs the current library function, if it has been started again.</summary>
+    /// <summary>Gets or sets the call that runs the current library function, if it has been restarted.</summary>
     public LongCall? LongCall { get; set; }
 
     /// <summary>Gets or sets a value indicating whether the script must stop unless a garbage collection frees memory.</summary>

@@ -30,7 +30,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
 {
     private const int MaxIdleBytes = 2 << 20;
 
-    // A restartable function returns this light userdata and its arguments if it must start again. Its wrapper yields them.
+    // A restartable function returns this light userdata and its arguments if it must restart. Its wrapper yields them.
     private const int RestartMarker = 1;
 
     private static readonly LuaFunction[] Functions =
@@ -55,7 +55,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     private readonly nint _thread;
     private GCHandle<LuaInterpreter> _self;
     private LuaFunction? _pending; // The function that computes the values with which the suspended script continues.
-    private LuaFunction? _abandoned; // The function that has outlasted its time slice, until it starts again.
+    private LuaFunction? _abandoned; // The function that has outlasted its time slice, until it restarts.
     private int _pushedValues;
 
     public LuaInterpreter(ScriptSettings settings)

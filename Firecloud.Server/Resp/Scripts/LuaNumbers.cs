@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Globalization;
 using System.Text;
 using Firecloud.Protocol.Model;
@@ -10,6 +11,8 @@ internal static class LuaNumbers
     public const int MaxTextBytes = 32;
 
     private const double TwoToThe63 = 9223372036854775808.0;
+
+    private static readonly SearchValues<byte>[] DigitsByRadix = [.. Enumerable.Range(0, 37).Select(GetDigits)];
 
     public static ReadOnlySpan<byte> WhiteSpace => " \t\n\v\f\r"u8;
 
@@ -62,7 +65,8 @@ internal static class LuaNumbers
         var digits = text is [(byte)'-' or (byte)'+', ..] ? text[1..] : text;
         digits = radix == 16 && StartsWith(digits, "0x") ? digits[2..] : digits;
         var magnitude = UInt128.Zero;
-        foreach (var digit in digits)
+        var significant = digits.TrimStart((byte)'0');
+        foreach (var digit in significant[..Math.Min(significant.Length, 65)]) // This many digits overflow in every radix.
             magnitude = magnitude > ulong.MaxValue ? magnitude : (magnitude * (uint)radix) + (uint)GetDigit(digit);
         number = magnitude > ulong.MaxValue ? ulong.MaxValue : (ulong)(text is [(byte)'-', ..] ? -magnitude : magnitude);
         return !digits.IsEmpty && SkipDigits(digits, 0, radix) == digits.Length;
@@ -113,12 +117,12 @@ internal static class LuaNumbers
         return exponentEnd > exponentStart ? exponentEnd : end;
     }
 
-    private static int SkipDigits(ReadOnlySpan<byte> text, int position, int radix)
-    {
-        while (position < text.Length && GetDigit(text[position]) < radix)
-            position++;
-        return position;
-    }
+    // The search is vectorized, because a script cannot be suspended while a numeral is parsed.
+    private static int SkipDigits(ReadOnlySpan<byte> text, int position, int radix) =>
+        text[position..].IndexOfAnyExcept(DigitsByRadix[radix]) is >= 0 and var count ? position + count : text.Length;
+
+    private static SearchValues<byte> GetDigits(int radix) =>
+        SearchValues.Create([.. Enumerable.Range(0, 128).Select(code => (byte)code).Where(code => GetDigit(code) < radix)]);
 
     private static int GetDigit(byte character) =>
         char.IsAsciiDigit((char)character) ? character - '0'

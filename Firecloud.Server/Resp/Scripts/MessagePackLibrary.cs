@@ -89,7 +89,7 @@ internal static class MessagePackLibrary
             var name = (lua.Buffer.Length - (type == LuaType.String ? (int)lua_rawlen(lua.L, key) : 0))..lua.Buffer.Length;
             WriteValue(lua, key + 1, depth);
             var number = type == LuaType.Number ? lua.ToNumber(key) : lua_toboolean(lua.L, key);
-            lua.Entries.Add(new MapEntry(start, lua.Buffer.Length, name, type, number));
+            TableShape.AddEntry(lua, new MapEntry(start, lua.Buffer.Length, name, type, number));
         }
         TableShape.SortEntries(lua, firstEntry);
     }

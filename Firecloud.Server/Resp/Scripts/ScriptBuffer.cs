@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Runtime.ExceptionServices;
 using KeraLua;
 
 namespace Firecloud.Server.Resp.Scripts;
@@ -51,12 +52,25 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
     /// Sorts the last entries of the buffer by their keys. The order of a table's keys differs between interpreters, but scripts
     /// compare the encodings of equal tables.
     /// </summary>
-    public void Sort(Span<MapEntry> entries)
+    public void Sort(Span<MapEntry> entries, LuaBudget budget)
     {
         var start = entries[0].Start;
+        try
+        {
+            entries.Sort(
+                (left, right) =>
+                {
+                    budget.Charge(1);
+                    return Compare(left, right);
+                }
+            );
+        }
+        catch (InvalidOperationException e) when (e.InnerException is { } budgetFailure)
+        {
+            ExceptionDispatchInfo.Throw(budgetFailure);
+        }
         var copy = ArrayPool<byte>.Shared.Rent(Length - start);
         Span[start..].CopyTo(copy);
-        entries.Sort(Compare);
         Length = start;
         foreach (var entry in entries)
             Write(copy.AsSpan(entry.Start - start, entry.End - entry.Start));

@@ -10,7 +10,7 @@ local globals, readonly = {}, {}
 local libraries = { _G = globals, host = {}, coroutine = {}, os = {} }
 
 -- The remaining arguments describe the host's functions (see LuaFunction). A function that has outlasted its time slice returns
--- RESTART and its arguments, and the host runs it again while the script is suspended.
+-- RESTART and its arguments, and the host restarts it while the script is suspended.
 local function finish_call(...)
   if ... == RESTART then return yield(...) end
   return ...
