@@ -23,7 +23,7 @@ internal static class BullMqLoad
     /// <summary>Creates a metric for a store without TLS or passwords.</summary>
     public static Metric CreateMetric(Contender contender, int workers) =>
         Metric.Create<IRespStore>(GetTitle(workers), contender, (store, time) =>
-            MeasureAsync($"{store.Ports[0]}", rootFile: null, WorkMeter.RateOnly, time, workers)
+            MeasureAsync($"{store.Ports[0]}", rootFile: null, WorkMeter.ForMaster(store), time, workers)
         ) with
         {
             UnsupportedReason = UnsupportedReason,

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Bench.Load;
 using Firecloud.Bench.Runner;
 using Hangfire;
 using Hangfire.Redis.StackExchange;
@@ -18,9 +19,18 @@ internal static class HangfireLoad
     /// <summary>The job, which lets a producer enqueue another one.</summary>
     public static void Run() => FreeSlots.Release();
 
-    public static async Task<Sample> MeasureAsync(SecureEndpoint endpoint, WorkMeter meter, TimeSpan time)
+    /// <summary>Creates a metric for a store without TLS or passwords.</summary>
+    public static Metric CreateMetric(Contender contender) =>
+        Metric.Create<IRespStore>("Hangfire jobs", contender, (store, time) =>
+            MeasureAsync(ConfigurationOptions.Parse($"127.0.0.1:{store.Ports[0]}"), WorkMeter.ForMaster(store), time)
+        );
+
+    public static Task<Sample> MeasureAsync(SecureEndpoint endpoint, WorkMeter meter, TimeSpan time) =>
+        MeasureAsync(endpoint.CreateOptions(), meter, time);
+
+    private static async Task<Sample> MeasureAsync(ConfigurationOptions options, WorkMeter meter, TimeSpan time)
     {
-        await using var connection = await ConnectionMultiplexer.ConnectAsync(endpoint.CreateOptions());
+        await using var connection = await ConnectionMultiplexer.ConnectAsync(options);
         // If the workers miss the notification of the last job, the default timeout would prolong the run by three minutes.
         var storage = new RedisStorage(connection, new RedisStorageOptions { FetchTimeout = TimeSpan.FromSeconds(1) });
         using var server = new BackgroundJobServer(new BackgroundJobServerOptions(), storage);

@@ -1,4 +1,6 @@
 using System.Diagnostics;
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
 
 namespace Firecloud.Bench.Applications;
@@ -7,6 +9,12 @@ namespace Firecloud.Bench.Applications;
 internal sealed class WorkMeter(Func<Task<Dictionary<string, double>>> readCountersAsync)
 {
     public static readonly WorkMeter RateOnly = new(() => Task.FromResult(new Dictionary<string, double>()));
+
+    /// <summary>Creates a meter for the CPU time of the first server.</summary>
+    public static WorkMeter ForMaster(IServerGroup store) =>
+        new(() =>
+            Task.FromResult(new Dictionary<string, double> { [LoadMetrics.MasterCpu] = 1e6 * store.Servers[0].CpuSeconds })
+        );
 
     /// <summary>Measures a function that returns the number of jobs, requests or events that it has completed.</summary>
     public async Task<Sample> MeasureAsync(Func<Task<long>> workAsync)

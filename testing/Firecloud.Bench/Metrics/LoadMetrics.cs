@@ -9,6 +9,7 @@ internal static class LoadMetrics
     public const string P50 = "median latency, ms";
     public const string GetP99 = "p99 get latency, ms";
     public const string ServerCpu = "CPU per call of all servers, µs";
+    public const string MasterCpu = "CPU per call of the master, µs";
     public const string ClientCpu = "CPU per call of the client, µs";
     public const string ServerMemory = "memory of all servers, MiB";
 

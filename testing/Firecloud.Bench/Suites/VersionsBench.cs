@@ -49,8 +49,9 @@ internal static class VersionsBench
             .. Compare("one-client", build => Run(build.Library, Puts with { Clients = 1 })),
             .. Compare("inserts", build => Run(build.Library, Puts with { InsertsNewKeys = true })),
             .. TransferLoad.Compare(current.Library, baseline.Library, accounts: 10_000),
-            CompareBullMq(workers: 8),
-            CompareBullMq(workers: 64),
+            .. CompareCost("bullmq-8", build => BullMqLoad.CreateMetric(build.Owner, workers: 8), MasterCpu),
+            .. CompareCost("bullmq", build => BullMqLoad.CreateMetric(build.Owner, workers: 64), MasterCpu),
+            .. CompareCost("hangfire", build => HangfireLoad.CreateMetric(build.Owner), MasterCpu),
             CompareRanges(RangeMetrics.PrefixRead),
             CompareRanges(RangeMetrics.OrderedRead),
             CompareRanges(RangeMetrics.WatchStart),
@@ -62,12 +63,8 @@ internal static class VersionsBench
         Row CompareCpu(string id, Workload workload) =>
             Row.Ratio(id, Run(current.Owner, workload), Run(baseline.Owner, workload), ServerCpu);
 
-        Row CompareBullMq(int workers) =>
-            Row.Ratio(
-                "bullmq",
-                BullMqLoad.CreateMetric(current.Owner, workers),
-                BullMqLoad.CreateMetric(baseline.Owner, workers)
-            );
+        Row[] CompareCost(string id, Func<FirecloudContenders, Metric> create, string cost) =>
+            [Row.Ratio(id, create(current), create(baseline)), Row.Ratio(id, create(current), create(baseline), cost)];
 
         Row CompareRanges(string quantity) =>
             Row.Ratio(
