@@ -12,7 +12,7 @@ using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Host.Startup;
 
-if (args is [ServeCommand.Name, ..])
+if (args is [ServeCommand.Name or DevCommand.Name, ..])
     NativeAllocator.Configure();
 StandardOutput.UseUtf8OnWindows();
 var root = CommandTree.Create();

@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using Firecloud.Host.Shell;
+using Firecloud.Server.Resp.Scripts;
 
 namespace Firecloud.Host.Startup;
 
@@ -17,11 +18,8 @@ internal static class NativeAllocator
     /// </summary>
     public static void Configure()
     {
-        var hasGlibc =
-            OperatingSystem.IsLinux()
-            && NativeLibrary.TryGetExport(NativeLibrary.GetMainProgramHandle(), "gnu_get_libc_version", out _);
         if (
-            !hasGlibc
+            !LuaLibrary.HasGlibc
             || Environment.GetEnvironmentVariable(ArenaVariable) is not null
             || Environment.ProcessPath is not { } program
         )

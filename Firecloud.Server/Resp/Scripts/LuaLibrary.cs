@@ -19,13 +19,14 @@ internal static class LuaLibrary
     {
         var problem = $"Scripts cannot run on this system ({RuntimeInformation.RuntimeIdentifier})";
         // musl loads the library although it lacks some functions of glibc, and the first call of one would end the process.
-        if (OperatingSystem.IsLinux() && !HasGlibc())
+        if (OperatingSystem.IsLinux() && !HasGlibc)
             return $"{problem}, because the native library of Lua needs glibc. Use a distribution such as Debian or Ubuntu.";
         return NativeLibrary.TryLoad(LuaApi.Library, typeof(Lua).Assembly, searchPath: null, out _)
             ? null
             : $"{problem}, because the native library of Lua cannot be loaded. Install a build for this platform (see docs/reference/artifacts.md).";
     }
 
-    private static bool HasGlibc() =>
-        NativeLibrary.TryGetExport(NativeLibrary.GetMainProgramHandle(), "gnu_get_libc_version", out _);
+    public static bool HasGlibc =>
+        OperatingSystem.IsLinux()
+        && NativeLibrary.TryGetExport(NativeLibrary.GetMainProgramHandle(), "gnu_get_libc_version", out _);
 }
