@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;
@@ -13,7 +12,7 @@ internal readonly record struct PageAddress(Key Collection, UInt128 TreeId, ulon
 
     /// <summary>Adds the decoded page to a cache, if there is one.</summary>
     public void AddTo(ICache<PageAddress, TreeNode>? cache, TreeNode node) =>
-        cache?.Add(this, node, Collection.Length + node.Size + (node.Children.Length * Unsafe.SizeOf<TreeChild>()));
+        cache?.Add(this, node, Collection.Length + node.Size + (node.Children.Length * TreeChild.MemoryBytes));
 
     public override int GetHashCode() => HashCode.Combine(Collection.Hash, KeyedHash.Compute((ulong)TreeId, PageId));
 }

@@ -108,7 +108,7 @@ internal sealed class PageSet(ICache<PageAddress, TreeNode>? cache, SizeLimits l
     /// <see cref="ThrowIfMissing"/> afterwards.
     /// </summary>
     /// <exception cref="CollectionRefusedException">The page cannot be read, or the pages exceed the limit.</exception>
-    public TreeNode? Load(Key key, UInt128 treeId, in TreeChild child)
+    public TreeNode? Load(Key key, UInt128 treeId, TreeChild child)
     {
         var expectedBytes = child.Node?.Size ?? (child.Height == 0 ? child.Bytes : limits.PageBytes);
         ProcessedBytes += expectedBytes;

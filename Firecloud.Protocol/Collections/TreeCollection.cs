@@ -104,7 +104,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     public int CountFitting(IEnumerable<byte[]> recordKeys, long maxBytes)
     {
         var seeker = new TreeSeeker(_reader, _indexes[ByName]);
-        var previous = default(TreeChild);
+        TreeChild? previous = null;
         var bytes = 0L;
         var count = 0;
         foreach (var recordKey in recordKeys)

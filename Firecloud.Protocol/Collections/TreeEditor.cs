@@ -31,7 +31,7 @@ internal readonly struct TreeEditor(TreeReader reader)
     private int PageBytes => reader.Pages.Limits.PageBytes;
 
     /// <summary>Applies changes that are in ascending order. The result is invalid if a page is missing.</summary>
-    public TreeChild Apply(in TreeChild tree, ReadOnlySpan<TreeChange> changes)
+    public TreeChild Apply(TreeChild tree, ReadOnlySpan<TreeChange> changes)
     {
         List<TreeChild> level = [];
         Apply(tree, 0, changes, level);
@@ -47,7 +47,7 @@ internal readonly struct TreeEditor(TreeReader reader)
     }
 
     // An insertion between two children goes into the left one if its key is below the separator of the right one.
-    private static bool Precedes(in TreeChange change, long end, in TreeChild next) =>
+    private static bool Precedes(in TreeChange change, long end, TreeChild next) =>
         change.Position < end || (change.End == end && change.Entry.Key.AsSpan().SequenceCompareTo(next.Separator) < 0);
 
     private static (ArraySegment<byte> Entries, long Count) EditLeaf(TreeNode leaf, long start, ReadOnlySpan<TreeChange> changes)
@@ -75,11 +75,11 @@ internal readonly struct TreeEditor(TreeReader reader)
             count++;
         }
         writer.WriteRaw(remaining);
-        return (writer.ToArray(), count);
+        return (writer.Detach(), count);
     }
 
     // Applies changes to the subtree that starts at the given position, and appends the resulting subtrees to the list.
-    private void Apply(in TreeChild tree, long start, ReadOnlySpan<TreeChange> changes, List<TreeChild> output)
+    private void Apply(TreeChild tree, long start, ReadOnlySpan<TreeChange> changes, List<TreeChild> output)
     {
         if (changes is [{ RemovedCount: > 0 } removal] && removal.Position <= start && removal.End >= start + tree.Count)
             return;
@@ -141,12 +141,12 @@ internal readonly struct TreeEditor(TreeReader reader)
 
         // To avoid reading an interior page, estimate its size from the number of pages below it, which is an upper bound for its
         // number of children. Without the separators, every edit would read all half-full pages that have long keys.
-        bool IsSmall(in TreeChild child, int bytesPerChild) =>
+        bool IsSmall(TreeChild child, int bytesPerChild) =>
             (child.Node?.Size ?? (child.Height == 0 ? child.Bytes : (child.PageCount - 1) * bytesPerChild)) < minBytes;
     }
 
     // Returns null if the nodes do not fit into one page.
-    private TreeNode? Merge(in TreeChild left, in TreeChild right)
+    private TreeNode? Merge(TreeChild left, TreeChild right)
     {
         if (left.Height == 0 && left.Bytes + right.Bytes > PageBytes)
             return null;
@@ -195,7 +195,7 @@ internal readonly struct TreeEditor(TreeReader reader)
     private void AddInteriorNodes(ArraySegment<byte> separator, Span<TreeChild> children, List<TreeChild> output)
     {
         var remainingBytes = 0L;
-        foreach (ref readonly var child in children)
+        foreach (var child in children)
             remainingBytes += child.Separator.Count + TreeChild.OverheadBytes;
         while (!children.IsEmpty)
         {

@@ -11,10 +11,10 @@ namespace Firecloud.Protocol.Collections;
 /// <param name="Pages">The source of the pages.</param>
 internal sealed record TreeReader(Key Key, UInt128 TreeId, PageSet Pages)
 {
-    public TreeNode? Load(in TreeChild child) => Pages.Load(Key, TreeId, child);
+    public TreeNode? Load(TreeChild child) => Pages.Load(Key, TreeId, child);
 
     /// <summary>Returns the entry at a position within the tree.</summary>
-    public TreeEntry GetAt(in TreeChild tree, long position)
+    public TreeEntry GetAt(TreeChild tree, long position)
     {
         var node = Load(tree);
         while (node is { Height: > 0, Children: var children })
@@ -31,14 +31,14 @@ internal sealed record TreeReader(Key Key, UInt128 TreeId, PageSet Pages)
     }
 
     /// <summary>Returns the size of the leaves that hold the positions [start, end), without reading a leaf.</summary>
-    public long GetLeafBytes(in TreeChild tree, long start, long end)
+    public long GetLeafBytes(TreeChild tree, long start, long end)
     {
         if (Math.Max(start, 0) >= Math.Min(end, tree.Count))
             return 0;
         if (tree.Height == 0 || (start <= 0 && end >= tree.Count))
             return tree.Bytes;
         var bytes = 0L;
-        foreach (ref readonly var child in (Load(tree)?.Children).AsSpan())
+        foreach (var child in (Load(tree)?.Children).AsSpan())
         {
             bytes += GetLeafBytes(child, start, end);
             start -= child.Count;
@@ -48,7 +48,7 @@ internal sealed record TreeReader(Key Key, UInt128 TreeId, PageSet Pages)
     }
 
     /// <summary>Appends the encoded entries at positions [start, end) to a list, as one byte segment per leaf.</summary>
-    public void GetRuns(in TreeChild tree, long start, long end, List<ArraySegment<byte>> runs)
+    public void GetRuns(TreeChild tree, long start, long end, List<ArraySegment<byte>> runs)
     {
         if (Math.Max(start, 0) >= Math.Min(end, tree.Count))
             return;
@@ -59,7 +59,7 @@ internal sealed record TreeReader(Key Key, UInt128 TreeId, PageSet Pages)
             var tailBytes = end < node.Count ? TreeEntry.Skip(node.Entries, end).Count : 0;
             runs.Add(TreeEntry.Skip(node.Entries, start)[..^tailBytes]);
         }
-        foreach (ref readonly var child in (node?.Children).AsSpan())
+        foreach (var child in (node?.Children).AsSpan())
         {
             GetRuns(child, start, end, runs);
             start -= child.Count;

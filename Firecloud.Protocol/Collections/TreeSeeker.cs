@@ -7,7 +7,8 @@ namespace Firecloud.Protocol.Collections;
 /// <param name="tree">The index.</param>
 internal struct TreeSeeker(TreeReader reader, TreeChild tree)
 {
-    private TreeChild _current; // A leaf or a missing page.
+    private readonly TreeChild _tree = tree;
+    private TreeChild _current = tree; // A leaf or a missing page.
     private ArraySegment<byte> _remaining;
     private ArraySegment<byte>? _lastKey;
     private ArraySegment<byte>? _endKey;
@@ -21,19 +22,26 @@ internal struct TreeSeeker(TreeReader reader, TreeChild tree)
         else
             _remaining = reader.Load(FindLeaf(key))?.Entries ?? default;
         _lastKey = key;
-        for (var rest = _remaining; rest.Count > 0; _remaining = rest, _position++)
+        var entries = new ByteReader(_remaining, 0, 0);
+        for (; !entries.AtEnd; _position++)
         {
-            var entry = TreeEntry.Read(ref rest);
-            if (Compare(key, entry.Key) is <= 0 and var order)
-                return (_position, order == 0 ? entry : null);
+            var unreadBytes = entries.Remaining.Length;
+            if (Compare(key, entries.ReadSpan()) is <= 0 and var order)
+            {
+                var rest = _remaining[^unreadBytes..];
+                _remaining = rest;
+                return (_position, order == 0 ? TreeEntry.Read(ref rest) : null);
+            }
+            entries.ReadSpan();
         }
+        _remaining = default;
         return (_position, null);
     }
 
     /// <summary>Returns the leaf that would hold a key without reading it, or the missing page above it.</summary>
     public TreeChild FindLeaf(ReadOnlySpan<byte> key)
     {
-        _current = tree;
+        _current = _tree;
         _position = 0;
         _lastKey = null;
         _endKey = null;

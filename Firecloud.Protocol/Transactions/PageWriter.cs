@@ -96,14 +96,14 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
         && CountInlineMiddle(root.Indexes[0], start: 0, root.Length) > context.Limits.PageBytes / PageBytesPerMiddleElement;
 
     // Returns true if a subtree contains neither the first nor the last element, nor a stream's trailing metadata.
-    private static bool IsInMiddle(in TreeChild child, long start, long length) => start > 0 && start + child.Count < length;
+    private static bool IsInMiddle(TreeChild child, long start, long length) => start > 0 && start + child.Count < length;
 
-    private static long CountInlineMiddle(in TreeChild child, long start, long length)
+    private static long CountInlineMiddle(TreeChild child, long start, long length)
     {
         if (child.Node is not { } node)
             return 0;
         var count = node.Height == 0 && IsInMiddle(child, start, length) ? child.Count : 0;
-        foreach (ref readonly var each in node.Children.AsSpan())
+        foreach (var each in node.Children)
         {
             count += CountInlineMiddle(each, start, length);
             start += each.Count;

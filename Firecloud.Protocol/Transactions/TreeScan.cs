@@ -80,7 +80,7 @@ internal sealed class TreeScan(Key key, UInt128 treeId, TreeChild index, int tim
         return nodes;
     }
 
-    private TreeNode? Decode(in TreeChild page, in OperationResult result)
+    private TreeNode? Decode(TreeChild page, in OperationResult result)
     {
         try
         {

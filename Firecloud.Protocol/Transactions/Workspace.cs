@@ -26,7 +26,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private const int MinDiscardedBytes = 256;
 
     private readonly Dictionary<Key, Entry> _entries = [];
-    private readonly List<(Entry Entry, OperationResult State, KeyTransaction Changes)> _guesses = [];
+    private readonly List<(Entry Entry, KeyTransaction Changes)> _guesses = [];
     private readonly List<(Entry Entry, KeyTransaction Changes)> _savepoint = [];
     private readonly SizeLimits _limits = context.Limits;
     private readonly ClusterMap? _map = context.MultiCellMap;
@@ -73,7 +73,10 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <summary>
     /// Gets the refusal if the current command has exceeded a limit, or null. The caller should then stop the command.
     /// </summary>
-    public OperationResult? Violation => ReadFailure ?? TreeFailure?.Result ?? ValidateSize();
+    public OperationResult? Violation => HasViolation ? ReadFailure ?? TreeFailure?.Result ?? CreateSizeRefusal() : null;
+
+    /// <summary>Gets a value indicating whether there is a <see cref="Violation"/>, which is large to copy.</summary>
+    public bool HasViolation => ReadFailure.HasValue || TreeFailure is not null || ValidateSize() is not null;
 
     /// <summary>Gets the refusal that fails all commands because the values read exceeded the memory limit, or null.</summary>
     internal OperationResult? ReadFailure { get; private set; }
@@ -142,7 +145,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         _hasUsedGuessCache |= !isValid && guess.Value is not null;
         var state = Filter(key, guess);
         entry.Reset(ReadFailure is null ? state : absent);
-        _guesses.Add((entry, entry.Read, entry.Changes));
+        _guesses.Add((entry, entry.Changes));
     }
 
     /// <summary>Evaluates an operation that is known not to fetch B-tree pages. Use <see cref="TryRun"/> for any other.</summary>
@@ -180,7 +183,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         // An operation that changes nothing, such as the deletion of an absent key, counts as a read and needs no lock.
         entry.MayWrite = wasWritable || entry.HasChanges;
         if (entry.MayWrite && !wasWritable && entry.IsAcquired)
-            _guesses.Add((entry, entry.Read, entry.Changes));
+            _guesses.Add((entry, entry.Changes));
         if (entry.Changes.Current != before)
         {
             HasWrites = true;
@@ -348,23 +351,24 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// </summary>
     internal bool TryConfirmGuesses()
     {
-        if (!_guesses.TrueForAll(guess => context.Rules.Groups.IsGuessRight(guess.State, guess.Entry.Read)))
+        if (!_guesses.TrueForAll(guess => context.Rules.Groups.IsGuessRight(guess.Changes.Initial, guess.Entry.Read)))
             return false;
-        foreach (var (entry, _, changes) in _guesses)
+        foreach (var (entry, changes) in _guesses)
             entry.Changes = changes;
         _guesses.Clear();
         return true;
     }
 
-    private OperationResult? ValidateSize()
+    private OperationResult CreateSizeRefusal() =>
+        OperationResult.Refused(RefusalCode.BadRequest, $"{ValidateSize()} Nothing was written.");
+
+    private string? ValidateSize()
     {
         const string Remedy = "Use fewer keys in each transaction.";
-        var error =
-            _writeCount > Transaction.MaxKeys
+        return _writeCount > Transaction.MaxKeys
                 ? $"The transaction writes more than the limit of {Transaction.MaxKeys} keys. {Remedy}"
             : _entries.Count > MaxKeys ? $"The transaction uses more than the limit of {MaxKeys} keys. {Remedy}"
             : _limits.ValidateCommit(_commitBytes);
-        return error is null ? null : OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
     }
 
     // Returns the transaction part for a command, or null if none fits. Commands that share a key must commit together, and the
@@ -402,8 +406,12 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private Phase? TryApply(Entry entry, Operation operation, bool mustBeShort, out OperationResult result)
     {
         CountWrite(entry, -1);
-        result = operation is CollectionOperation ? default : entry.Run(operation, _limits.MaxValueBytes);
-        var needsTree = operation is CollectionOperation || result.Outcome == Outcome.NeedsTree;
+        var function = operation as CollectionOperation;
+        var needsTree = function is not null && (!function.IsRead || ValueKinds.IsTree(entry.Changes.Current.ValueKind));
+        result = needsTree ? default : entry.Run(operation, _limits.MaxValueBytes);
+        if (function is not null && !needsTree)
+            result = function.ReadFlat(result);
+        needsTree |= result.Outcome == Outcome.NeedsTree;
         var fetch = needsTree ? TryRunOnTree(entry, operation, mustBeShort, out result) : null;
         CountWrite(entry, 1);
         return fetch;

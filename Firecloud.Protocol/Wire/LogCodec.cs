@@ -14,7 +14,8 @@ internal static class LogCodec
     /// <param name="valueEnds">Receives the position at which the value of each record ends, unless it is null.</param>
     public static byte[] Encode(IReadOnlyList<(Key Key, Record Record)> writes, int[]? valueEnds = null)
     {
-        var writer = new ByteWriter(Votes.MaxMembers, 0);
+        var capacity = writes.Sum(write => write.Key.Length + write.Record.SizeInBytes);
+        var writer = new ByteWriter(Votes.MaxMembers, 0, (int)capacity);
         writer.WriteInt32(writes.Count);
         foreach (var (key, record) in writes)
         {

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using System.Security.Cryptography;
 
 namespace Firecloud.Transport.Runtime;
@@ -5,14 +6,27 @@ namespace Firecloud.Transport.Runtime;
 /// <summary>Generates cryptographically random IDs, which are unpredictable and practically unique.</summary>
 internal static class RandomId
 {
+    // A call of the system's generator takes microseconds, whatever the number of bytes.
+    private const int IdsPerCall = 32;
+
+    [ThreadStatic]
+    private static ulong[]? _ids;
+
+    [ThreadStatic]
+    private static int _remaining;
+
     /// <summary>
     /// Returns a random 64-bit ID. The result is never 0 or ulong.MaxValue, because the protocols reserve those values.
     /// </summary>
     public static ulong Next()
     {
-        Span<byte> bytes = stackalloc byte[8];
-        RandomNumberGenerator.Fill(bytes);
-        var id = BitConverter.ToUInt64(bytes);
+        _ids ??= new ulong[IdsPerCall];
+        if (_remaining == 0)
+        {
+            RandomNumberGenerator.Fill(MemoryMarshal.AsBytes(_ids.AsSpan()));
+            _remaining = IdsPerCall;
+        }
+        var id = _ids[--_remaining];
         return id is 0 or ulong.MaxValue ? 1 : id;
     }
 

@@ -114,7 +114,12 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// <summary>Encodes this record as the value to store in a commit slot.</summary>
     public byte[] Encode()
     {
-        var writer = new ByteWriter(Votes.MaxMembers, 0);
+        var writtenBytes = Writes.Sum(write => write.Key.Length + (write.Value?.Length ?? 0));
+        var writer = new ByteWriter(
+            Votes.MaxMembers,
+            0,
+            writtenBytes + ((1 + Writes.Count + Reads.Count) * MaxWriteOverheadBytes)
+        );
         var kind = Writes.Any(write => write.Value is not null) ? WithValues : OnlyDeletes;
         writer.WriteByte(Leader is null ? kind : (byte)(kind | PreparedFlag));
         writer.WriteVarint(Attempt);

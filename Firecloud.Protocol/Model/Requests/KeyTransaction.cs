@@ -20,6 +20,9 @@ internal sealed class KeyTransaction
         _record = CreateRecord(initial.Value, initial.ValueKind, initial.ExpiresAt, initial.LeaseMs);
     }
 
+    /// <summary>Gets the state of the key before the first operation.</summary>
+    public ref readonly OperationResult Initial => ref _initial;
+
     /// <summary>Gets the value and the expiration that the operations have produced so far.</summary>
     public Record Current => _record;
 

@@ -52,6 +52,7 @@ internal readonly record struct OperationResult(ResultKind Kind)
     public static readonly OperationResult Applied = new(ResultKind.Done) { Outcome = Outcome.Applied };
 
     private readonly object? _lastDeletion; // Boxed to save space, because few results use it.
+    private readonly RareFields? _rare; // Null unless the operation has failed or was throttled.
 
     /// <summary>Gets the outcome of the operation. Set only if the kind is <see cref="ResultKind.Done"/>.</summary>
     public Outcome Outcome { get; init; }
@@ -122,7 +123,11 @@ internal readonly record struct OperationResult(ResultKind Kind)
     /// Gets a task that completes when the writer may continue, or null if the shard owner has not throttled the write. Only the
     /// result of a transaction's write is delivered before that.
     /// </summary>
-    internal Task? Backpressure { get; init; }
+    internal Task? Backpressure
+    {
+        get => _rare?.Backpressure;
+        init => _rare = value == Backpressure ? _rare : (_rare ?? RareFields.None) with { Backpressure = value };
+    }
 
     /// <summary>Gets a value indicating whether the owner has executed a Lock or Peek without a quorum.</summary>
     internal bool IsSpeculative { get; init; }
@@ -137,7 +142,11 @@ internal readonly record struct OperationResult(ResultKind Kind)
     }
 
     /// <summary>Gets the write that may still take effect, or null unless a gateway has reported an unknown outcome.</summary>
-    internal UnknownWrite? UnknownWrite { get; init; }
+    internal UnknownWrite? UnknownWrite
+    {
+        get => _rare?.UnknownWrite;
+        init => _rare = value == UnknownWrite ? _rare : (_rare ?? RareFields.None) with { UnknownWrite = value };
+    }
 
     /// <summary>Gets the reason for the refusal. Set only if the kind is <see cref="ResultKind.Refused"/>.</summary>
     public RefusalCode Reason { get; init; }
@@ -145,13 +154,25 @@ internal readonly record struct OperationResult(ResultKind Kind)
     /// <summary>
     /// Gets a human-readable error message if the request was refused or its outcome is unknown, or null otherwise.
     /// </summary>
-    public string? Message { get; init; }
+    public string? Message
+    {
+        get => _rare?.Message;
+        init => _rare = value == Message ? _rare : (_rare ?? RareFields.None) with { Message = value };
+    }
 
     /// <summary>Gets the number of available votes if the request was refused for lack of a quorum.</summary>
-    public int VotesReachable { get; init; }
+    public int VotesReachable
+    {
+        get => _rare?.VotesReachable ?? 0;
+        init => _rare = value == VotesReachable ? _rare : (_rare ?? RareFields.None) with { VotesReachable = value };
+    }
 
     /// <summary>Gets the number of required votes if the request was refused for lack of a quorum.</summary>
-    public int VotesNeeded { get; init; }
+    public int VotesNeeded
+    {
+        get => _rare?.VotesNeeded ?? 0;
+        init => _rare = value == VotesNeeded ? _rare : (_rare ?? RareFields.None) with { VotesNeeded = value };
+    }
 
     /// <summary>Creates a result for a request that was not applied.</summary>
     public static OperationResult Refused(RefusalCode reason, string message) =>
@@ -159,4 +180,15 @@ internal readonly record struct OperationResult(ResultKind Kind)
 
     /// <summary>Creates a result for a request that may or may not take effect.</summary>
     public static OperationResult Unknown(string message) => new(ResultKind.Unknown) { Message = message };
+
+    private sealed record RareFields(
+        string? Message,
+        UnknownWrite? UnknownWrite,
+        Task? Backpressure,
+        int VotesReachable,
+        int VotesNeeded
+    )
+    {
+        public static readonly RareFields None = new(null, null, null, 0, 0);
+    }
 }

@@ -28,7 +28,7 @@ internal sealed class TreeNode
     {
         Children = children;
         Height = children[0].Height + 1;
-        foreach (ref readonly var child in children.AsSpan())
+        foreach (var child in children)
         {
             Count = TreeChild.CheckTotal((ulong)(Count + child.Count));
             Bytes = TreeChild.CheckTotal((ulong)(Bytes + child.Bytes));
@@ -67,7 +67,7 @@ internal sealed class TreeNode
     /// Decodes a B+-tree page and checks it against its parent's reference. The node shares the array instead of copying it.
     /// </summary>
     /// <exception cref="MalformedBytesException">The page is invalid or does not match the child.</exception>
-    public static TreeNode Decode(in TreeChild child, byte[] page) => child.Verify(Decode(page, child.Height));
+    public static TreeNode Decode(TreeChild child, byte[] page) => child.Verify(Decode(page, child.Height));
 
     /// <summary>Decodes a node of the given height. The order of its keys is not validated.</summary>
     /// <exception cref="MalformedBytesException">The bytes are not a valid node.</exception>
@@ -107,7 +107,7 @@ internal sealed class TreeNode
         if (Height == 0)
             return Entries.Count == Entries.Array!.Length ? Entries.Array : [.. Entries.AsSpan()];
         var writer = new ByteWriter(0, 0, (int)(InlineBytes + (Size / 2)));
-        foreach (ref readonly var child in Children.AsSpan())
+        foreach (var child in Children)
             child.Write(writer);
         return writer.ToArray();
     }

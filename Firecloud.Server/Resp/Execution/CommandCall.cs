@@ -212,8 +212,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
             request.Result = Skipped;
             return null;
         }
-        var phase = workspace.TryRun(request.Key, operation, out var result, mustBeShort: !IsLong);
-        request.Result = result;
+        var phase = workspace.TryRun(request.Key, operation, out request.Result, mustBeShort: !IsLong);
         interrupted = phase is null ? null : operation;
         IsLong |= phase == Phase.LongOperation;
         return phase;
@@ -284,11 +283,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     {
         _violation ??= violation;
         var name = violation is null ? new Key(key) : PlaceholderKey;
-        var request = new RespRequest(Client.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs)
-        {
-            Flow = Account.Flow,
-            CreateOperation = create,
-        };
+        var request = new RespRequest(Client.Batch, Spec, name, operation) { CreateOperation = create };
         FirstRequest ??= request;
         _lastRequest?.Next = request;
         return _lastRequest = request;

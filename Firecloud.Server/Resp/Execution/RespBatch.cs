@@ -9,6 +9,7 @@ using System.IO.Pipelines;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Limits;
@@ -27,7 +28,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private const int MaxSmallCount = 64;
 
     private readonly List<CommandCall> _calls = [];
-    private readonly List<RespRequest> _direct = [];
+    private readonly List<PendingRequest> _direct = [];
     private readonly Dictionary<Key, int> _useCounts = [];
     private volatile TaskCompletionSource? _completion;
     private volatile bool _isAbandoned;
@@ -343,7 +344,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         for (var request = call.FirstRequest; request is not null; request = request.Next)
         {
             client.Notifications.Tracking?.OnSubmitted(request);
-            _direct.Add(request);
+            _direct.Add(request.ToDirect(client.Account.Flow, Server.Node.Settings.RequestTimeoutMs));
         }
     }
 

@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Push;
@@ -11,13 +12,18 @@ namespace Firecloud.Server.Resp.Execution;
 /// <param name="spec">The command that issued the request.</param>
 /// <param name="key">The key to operate on.</param>
 /// <param name="operation">The operation to perform on the key.</param>
-/// <param name="timeoutMs">The timeout in milliseconds, measured from when the request is sent.</param>
-internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Operation operation, int timeoutMs)
-    : PendingRequest(key, operation, timeoutMs),
-        ITrackedRequest
+internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Operation operation) : ITrackedRequest
 {
-    /// <summary>Gets or sets the result of the operation. The result is valid when the response is written.</summary>
-    public OperationResult Result { get; set; }
+    private OperationResult _result;
+
+    public Key Key => key;
+
+    public Operation Operation => operation;
+
+    /// <summary>Gets a reference to the result of the operation. The result is valid when the response is written.</summary>
+    public ref OperationResult Result => ref _result;
+
+    OperationResult ITrackedRequest.Result => _result;
 
     /// <summary>True if the operation completed and was applied.</summary>
     public bool Applied => Result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
@@ -75,12 +81,20 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
             Result = read.ReadFlat(Result);
     }
 
-    /// <inheritdoc/>
-    public override void Complete(in OperationResult result)
+    /// <summary>Creates the request that sends the operation directly to the key's owner.</summary>
+    public PendingRequest ToDirect(Flow flow, int timeoutMs) => new DirectRequest(this, timeoutMs) { Flow = flow };
+
+    private void Complete(in OperationResult result)
     {
         NeedsTree =
             result.Outcome == Outcome.NeedsTree || (Operation is CollectionOperation && ValueKinds.IsTree(result.ValueKind));
         Result = !NeedsTree && batch.TryCharge(result.Value?.Length ?? 0) ? result : result with { Value = null };
         batch.OnCompleted(result);
+    }
+
+    private sealed class DirectRequest(RespRequest request, int timeoutMs)
+        : PendingRequest(request.Key, request.Operation, timeoutMs)
+    {
+        public override void Complete(in OperationResult result) => request.Complete(result);
     }
 }

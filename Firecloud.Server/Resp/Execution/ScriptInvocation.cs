@@ -189,7 +189,8 @@ internal sealed class ScriptInvocation : StoreCommand
     /// </summary>
     public bool TryProvide(Workspace workspace, Key key, CommandSpec command)
     {
-        if (_declaredKeys.Contains(key))
+        var isRecorded = Script.UsesUndeclaredKeys && !Call.TracksReads && !workspace.WantsHints;
+        if (isRecorded || _declaredKeys.Contains(key))
             return true;
         Script.UsesUndeclaredKeys = true;
         if (Call.TracksReads && command.Flags.HasFlag(CommandFlags.ReadOnly))

@@ -112,23 +112,26 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     {
         if (_interrupted is (_, var phase))
             await command.FetchAsync(phase);
-        for (var request = command.FirstRequest; request is not null; request = request.Next)
-        {
-            if (!invocation.TryProvide(workspace, request.Key, command.Spec))
-                await invocation.FetchHintAsync(workspace, request.Key);
-        }
-        if (command.Message is { } pending && invocation.Script.MayUseReceiverCount)
-            pending.Receivers = await ReceiverCounts.For(workspace).GetAsync(Client, pending.Message.Channel);
+        for (
+            var request = FindUnprovided(command, command.FirstRequest);
+            request is not null;
+            request = FindUnprovided(command, request.Next)
+        )
+            await invocation.FetchHintAsync(workspace, request.Key);
+        if (NeedsReceiverCount(command))
+            command.Message!.Receivers = await ReceiverCounts.For(workspace).GetAsync(Client, command.Message.Message.Channel);
     }
 
-    private bool TryPrepare(CommandCall call)
+    private bool TryPrepare(CommandCall command) =>
+        FindUnprovided(command, command.FirstRequest) is null && !NeedsReceiverCount(command);
+
+    private bool NeedsReceiverCount(CommandCall command) => command.Message is not null && invocation.Script.MayUseReceiverCount;
+
+    private RespRequest? FindUnprovided(CommandCall command, RespRequest? request)
     {
-        for (var request = call.FirstRequest; request is not null; request = request.Next)
-        {
-            if (!invocation.TryProvide(workspace, request.Key, call.Spec))
-                return false;
-        }
-        return call.Message is null || !invocation.Script.MayUseReceiverCount;
+        while (request is not null && invocation.TryProvide(workspace, request.Key, command.Spec))
+            request = request.Next;
+        return request;
     }
 
     private void CheckLimits(TimeSpan time, long interpreterBytes)
@@ -226,8 +229,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
             _interrupted = phase is null ? null : (request, phase);
             if (_interrupted is not null)
                 return false;
-            if (workspace.Violation is { } violation)
-                throw new ScriptStoppedException(violation);
+            if (workspace.HasViolation)
+                throw new ScriptStoppedException(workspace.Violation!.Value);
             if (operation is { IsRead: false })
                 CountWrite(request.Key);
             if (request.ReplacesValue && Client.Notifications.Tracking is { IsNoLoop: true })

@@ -1,6 +1,4 @@
 using System.Buffers;
-using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
 using KeraLua;
 using static Firecloud.Server.Resp.Scripts.LuaApi;
 
@@ -100,7 +98,7 @@ internal static class JsonLibrary
         if (depth > MaxDepth)
             throw new LuaErrorException($"Cannot serialise, excessive nesting ({depth})");
         lua.EnsureSlots();
-        var (count, length) = TableShape.Measure(lua, table);
+        var (count, length) = TableEntries.Measure(lua, table);
         if (length <= 0)
         {
             WriteObject(lua, table, depth);
@@ -133,51 +131,11 @@ internal static class JsonLibrary
             lua.Buffer.Write(keyType == LuaType.Number ? "\":"u8 : ":"u8);
             WriteValue(lua, lua.Top, depth + 1);
             lua.Buffer.Write((byte)',');
-            TableShape.AddEntry(lua, new MapEntry(start, lua.Buffer.Length, start..(lua.Buffer.Length - 1)));
+            TableEntries.AddEntry(lua, new MapEntry(start, lua.Buffer.Length, start..(lua.Buffer.Length - 1)));
         }
         var lastCommaBytes = lua.Entries.Count > firstEntry ? 1 : 0;
-        TableShape.SortEntries(lua, firstEntry);
+        TableEntries.SortEntries(lua, firstEntry);
         lua.Buffer.Length -= lastCommaBytes;
         lua.Buffer.Write((byte)'}');
-    }
-}
-
-/// <summary>The steps that the encoders of tables share.</summary>
-internal static class TableShape
-{
-    /// <summary>Returns the number of entries, and the largest key if all keys are positive integers, or otherwise -1.</summary>
-    public static (int Count, double Length) Measure(LuaStack lua, int table)
-    {
-        var count = 0;
-        var length = 0.0;
-        for (lua.PushNil(); lua_next(lua.L, table) != 0; lua.Pop())
-        {
-            lua.Budget.Charge(1);
-            count++;
-            var key = length >= 0 && lua.GetType(-2) == LuaType.Number ? lua.ToNumber(-2) : 0;
-            length = key >= 1 && double.IsInteger(key) ? Math.Max(length, key) : -1;
-        }
-        return (count, length);
-    }
-
-    /// <summary>Adds to <see cref="LuaStack.Entries"/>, which counts toward the memory limit.</summary>
-    public static void AddEntry(LuaStack lua, MapEntry entry)
-    {
-        if (lua.Entries.Count == lua.Entries.Capacity)
-            lua.Reserve((2L * lua.Entries.Capacity * Unsafe.SizeOf<MapEntry>()) + lua.Buffer.Length);
-        lua.Entries.Add(entry);
-    }
-
-    /// <summary>Sorts the encoded entries of the innermost map, and removes them from <see cref="LuaStack.Entries"/>.</summary>
-    public static void SortEntries(LuaStack lua, int first)
-    {
-        var entries = CollectionsMarshal.AsSpan(lua.Entries)[first..];
-        if (entries.Length > 1)
-        {
-            lua.ChargeValue(lua.Buffer.Length - entries[0].Start);
-            lua.Reserve(2L * lua.Buffer.Length);
-            lua.Buffer.Sort(entries, lua.Budget);
-        }
-        CollectionsMarshal.SetCount(lua.Entries, first);
     }
 }

@@ -60,7 +60,7 @@ internal static class MessagePackLibrary
     private static void WriteTable(LuaStack lua, int table, int depth)
     {
         lua.EnsureSlots();
-        var (count, length) = TableShape.Measure(lua, table);
+        var (count, length) = TableEntries.Measure(lua, table);
         var writer = new MessagePackWriter(lua.Buffer);
         if (length == count)
             writer.WriteArrayHeader(count);
@@ -89,9 +89,9 @@ internal static class MessagePackLibrary
             var name = (lua.Buffer.Length - (type == LuaType.String ? (int)lua_rawlen(lua.L, key) : 0))..lua.Buffer.Length;
             WriteValue(lua, key + 1, depth);
             var number = type == LuaType.Number ? lua.ToNumber(key) : lua_toboolean(lua.L, key);
-            TableShape.AddEntry(lua, new MapEntry(start, lua.Buffer.Length, name, type, number));
+            TableEntries.AddEntry(lua, new MapEntry(start, lua.Buffer.Length, name, type, number));
         }
-        TableShape.SortEntries(lua, firstEntry);
+        TableEntries.SortEntries(lua, firstEntry);
     }
 
     // Returns up to a number of values. As in Redis, the next offset precedes them unless both numbers are 0.

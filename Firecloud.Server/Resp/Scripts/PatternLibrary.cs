@@ -23,9 +23,8 @@ internal static class PatternLibrary
         var offset = (int)Math.Clamp(StringLibrary.FromStart(lua.GetInteger(3, 1), text.Length) - 1, 0, text.Length);
         if (returnsPositions && ((lua.Count >= 4 && lua.ToBoolean(4)) || !pattern.ContainsAny(SpecialCharacters)))
             return FindPlain(lua, text, lua.GetString(2), offset);
-        var isAnchored = pattern is [(byte)'^', ..];
-        var matcher = new PatternMatcher(lua, text, isAnchored ? pattern[1..] : pattern);
-        if (!matcher.TryFind(offset, isAnchored))
+        var matcher = new PatternMatcher(lua, text, pattern);
+        if (!matcher.TryFind(offset))
             return lua.PushNil();
         var positions = returnsPositions ? lua.Push(matcher.Start + 1) + lua.Push(matcher.End) : 0;
         return positions + matcher.PushCaptures(defaultsToMatch: !returnsPositions);
@@ -51,9 +50,8 @@ internal static class PatternLibrary
         var text = lua.GetString(1);
         var pattern = GetPattern(lua);
         var offset = (int)Math.Min(lua.GetInteger(3) - 1, text.Length + 1);
-        var isAnchored = lua.ToBoolean(4) && pattern is [(byte)'^', ..];
-        var matcher = new PatternMatcher(lua, text, isAnchored ? pattern[1..] : pattern);
-        return matcher.TryFind(offset, isAnchored)
+        var matcher = new PatternMatcher(lua, text, pattern, mayBeAnchored: lua.ToBoolean(4));
+        return matcher.TryFind(offset)
             ? lua.Push(matcher.Start + 1) + lua.Push(matcher.End) + matcher.PushCaptures(defaultsToMatch: true)
             : 0;
     }
@@ -63,16 +61,15 @@ internal static class PatternLibrary
     {
         var text = lua.GetString(1);
         var pattern = GetPattern(lua);
-        var isAnchored = pattern is [(byte)'^', ..];
-        var maxCount = Math.Min(lua.GetInteger(4, long.MaxValue), isAnchored ? 1 : long.MaxValue);
+        var matcher = new PatternMatcher(lua, text, pattern);
+        var maxCount = Math.Min(lua.GetInteger(4, long.MaxValue), matcher.IsAnchored ? 1 : long.MaxValue);
         if (lua.GetArgumentType(3) is LuaType.Function or LuaType.Table)
             return lua.Push(maxCount);
         if (lua.GetArgumentType(3) is not (LuaType.String or LuaType.Number))
             throw lua.BadArgument(3, "string/function/table expected");
-        var matcher = new PatternMatcher(lua, text, isAnchored ? pattern[1..] : pattern);
         var copied = 0;
         var count = 0;
-        for (var offset = 0; count < maxCount && matcher.TryFind(offset, isAnchored); count++)
+        for (var offset = 0; count < maxCount && matcher.TryFind(offset); count++)
         {
             lua.Buffer.Write(text[copied..matcher.Start]);
             WriteReplacement(lua, matcher, text[matcher.Start..matcher.End]);

@@ -6,7 +6,7 @@ namespace Firecloud.Server.Resp.Scripts;
 /// Matches a pattern of Lua 5.1 by backtracking, and charges every step to the script. As in Lua, a malformed part of the pattern
 /// is an error only when matching reaches it. See section 5.4.1 of the Lua 5.1 manual.
 /// </summary>
-internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOnlySpan<byte> pattern)
+internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOnlySpan<byte> pattern, bool mayBeAnchored = true)
 {
     private const int NoMatch = -1;
     private const int MaxCaptures = 32;
@@ -27,13 +27,15 @@ internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOn
     /// <summary>Gets the offset after the last match.</summary>
     public int End { get; private set; }
 
-    /// <summary>Finds the first match at or after an offset, or only at that offset.</summary>
-    public bool TryFind(int offset, bool isAnchored)
+    public bool IsAnchored { get; } = mayBeAnchored && pattern is [(byte)'^', ..];
+
+    /// <summary>Finds the first match at or after an offset. An anchored pattern matches only at that offset.</summary>
+    public bool TryFind(int offset)
     {
-        for (Start = offset; Start <= (isAnchored ? offset : _text.Length); Start++)
+        for (Start = offset; Start <= (IsAnchored ? offset : _text.Length); Start++)
         {
             _captureCount = 0;
-            End = Match(Start, 0, depth: 0);
+            End = Match(Start, IsAnchored ? 1 : 0, depth: 0);
             if (End != NoMatch)
                 return true;
         }
@@ -168,6 +170,8 @@ internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOn
         var quantifier = _pattern[quantifierIndex];
         var limit = quantifier == '?' ? Math.Min(offset + 1, _text.Length) : _text.Length;
         var end = offset;
+        if (quantifier != '-' && item is [(byte)'.'])
+            end = limit;
         for (; ; end++)
         {
             lua.Budget.Charge(1);

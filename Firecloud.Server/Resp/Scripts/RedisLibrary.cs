@@ -206,7 +206,7 @@ internal static class RedisLibrary
     private static void WriteEntries(LuaStack lua, RespWriter writer, bool hasValues, int depth)
     {
         var table = lua.Top;
-        var count = TableShape.Measure(lua, table).Count;
+        var count = TableEntries.Measure(lua, table).Count;
         if (hasValues)
             writer.Map(count);
         else
