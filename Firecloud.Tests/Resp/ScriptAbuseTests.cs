@@ -1,6 +1,7 @@
 // Tests malicious Lua scripts and inputs that try to evade a limit, delay other users or leak memory.
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
@@ -26,6 +27,23 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
         var key = NewKey();
         Assert.Matches("max-memory.* Nothing was written", await client.EvalAsync(Setup + call, key));
         Assert.Equal("nil", await client.ExecuteAsync("GET", key));
+    }
+
+    [Fact]
+    public void Script_buffer_leaves_a_large_array_to_the_garbage_collector()
+    {
+        var buffer = new ScriptBuffer(64 << 20);
+        var array = Fill();
+        buffer.Trim();
+        GC.Collect();
+        Assert.False(array.IsAlive);
+
+        [MethodImpl(MethodImplOptions.NoInlining)]
+        WeakReference Fill()
+        {
+            Assert.True(MemoryMarshal.TryGetArray<byte>(buffer.GetMemory(8 << 20), out var segment));
+            return new WeakReference(segment.Array);
+        }
     }
 
     [Theory]

@@ -18,7 +18,10 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
     private const int InitialBytes = 4096;
     private const int MaxIdleBytes = 128 << 10;
 
-    private byte[] _bytes = ArrayPool<byte>.Shared.Rent(InitialBytes);
+    // The shared pool would keep arrays of any size for each thread and processor, outside all memory limits.
+    private static readonly ArrayPool<byte> Pool = ArrayPool<byte>.Create(maxArrayLength: 1 << 20, maxArraysPerBucket: 8);
+
+    private byte[] _bytes = Pool.Rent(InitialBytes);
 
     public int Length { get; set; }
 
@@ -69,12 +72,12 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
         {
             ExceptionDispatchInfo.Throw(budgetFailure);
         }
-        var copy = ArrayPool<byte>.Shared.Rent(Length - start);
+        var copy = Pool.Rent(Length - start);
         Span[start..].CopyTo(copy);
         Length = start;
         foreach (var entry in entries)
             Write(copy.AsSpan(entry.Start - start, entry.End - entry.Start));
-        ArrayPool<byte>.Shared.Return(copy);
+        Pool.Return(copy);
     }
 
     public void Advance(int count) => Length += count;
@@ -97,14 +100,14 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
         if (count > maxBytes - Length)
             throw LuaInterpreter.CreateMemoryError(maxBytes);
         if (count > Capacity - Length)
-            Resize(Length + (int)count);
+            Resize((int)Math.Max(Length + count, Math.Min(2L * Capacity, maxBytes)));
     }
 
     private void Resize(int minBytes)
     {
         var previous = _bytes;
-        _bytes = ArrayPool<byte>.Shared.Rent(minBytes);
+        _bytes = Pool.Rent(minBytes);
         previous.AsSpan(0, Length).CopyTo(_bytes);
-        ArrayPool<byte>.Shared.Return(previous);
+        Pool.Return(previous);
     }
 }

@@ -81,7 +81,9 @@ internal static class StringLibrary
     private static int Repeat(LuaStack lua)
     {
         var text = lua.GetString(1);
-        var result = lua.Buffer.Append(text.Length * Math.Clamp(lua.GetInteger(2), 0, int.MaxValue));
+        var bytes = text.Length * Math.Clamp(lua.GetInteger(2), 0, int.MaxValue);
+        lua.Reserve(2 * bytes);
+        var result = lua.Buffer.Append(bytes);
         text[..Math.Min(text.Length, result.Length)].CopyTo(result);
         for (var length = text.Length; length < result.Length; length *= 2)
             result[..Math.Min(length, result.Length - length)].CopyTo(result[length..]);
