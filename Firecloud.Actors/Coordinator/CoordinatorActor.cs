@@ -64,7 +64,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly Firecloud.Protocol.Coordinators.Coordinator _coordinator;
     private readonly FairClientQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
     private readonly StartupRequestBuffer _startupRequests;
-    private readonly LoadControl _load;
+    private readonly OverloadDetector _overload = new();
     private readonly CacheExchange _caches = new();
     private readonly RequestAuthorizer _authorizer;
     private readonly CoordinatorTelemetry _telemetry;
@@ -89,8 +89,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new ReplyQueue(_fastPath.HasCapacity, SendReplyBatch);
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
-        _load = new LoadControl(Context.System, node.Contention);
-        var gateway = settings.Gateway with { LargeValues = node.LargeValues, Pacer = _load.Pacer };
+        var gateway = settings.Gateway with { LargeValues = node.LargeValues, Pacer = new(node.Contention) };
         var proposer = settings.Proposer with { Caches = settings.Storage.Caches };
         var limits = new CoordinatorLimits(gateway, proposer, settings.MaxGateways, settings.FrameSize) { TickMs = TickMs };
         // Seed the retry jitter with the random ID of this run of the node. The jitter only needs to differ between nodes.
@@ -104,7 +103,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             gatewayId: RandomId.Next()
         );
         _otherCells = new OtherCells(Context.System, Self, _coordinator.Gateway, node);
-        node.Counters.Transactions = _coordinator.Proposer.Context.TransactionCounters;
+        node.Counters.Transactions = _coordinator.TransactionCounters;
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -116,13 +115,12 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private bool HasUnfinishedRequests => _coordinator.Gateway.UnfinishedCount != 0 || _coordinator.HasClientRequests;
 
-    private bool HasDeferredOutput =>
-        _coordinator.NeedsRecheck || _otherCells.Links.HasUnsent || !_replies.IsEmpty || _load.Pacer.IsPausing;
+    private bool HasDeferredOutput => _coordinator.NeedsRecheck || _otherCells.Links.HasUnsent || !_replies.IsEmpty;
 
     protected override void OnReceive(object message)
     {
         UpdateClocks(message);
-        _coordinator.Proposer.Context.MaxValueBytes = _node.Limits.MaxValueBytes;
+        _coordinator.SetMaxValueBytes(_node.Limits.MaxValueBytes);
         switch (message)
         {
             case PendingRequest pending:
@@ -142,15 +140,6 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case RequestReport report:
                 _telemetry.OnRequestReport(report);
-                break;
-            case RefreshRequest refresh:
-                _coordinator.OnRefresh(refresh);
-                break;
-            case CacheSpace report:
-                _coordinator.Caches.OnReport(report, NowMs);
-                break;
-            case PromisedBallots promises:
-                _coordinator.OnPromises(promises.ByShard);
                 break;
             case MembershipViewChanged view when view.Epoch != _node.Configuration.Epoch:
                 return;
@@ -178,7 +167,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                     OnClientRequest(request);
                 break;
             default:
-                if (_otherCells.TryHandlePeerEvent(message))
+                if (_coordinator.TryHandle(message) || _otherCells.TryHandlePeerEvent(message))
                     break;
                 Unhandled(message);
                 return;
@@ -205,19 +194,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                     _telemetry.OnRequestReport(report);
                 break;
             case RefreshRequest refresh when refresh.From != _node.Self:
-                _coordinator.OnRefresh(refresh);
-                break;
-            case AnnouncementBatch batch when batch.From != _node.Self:
-                _coordinator.OnAnnouncements(batch);
-                break;
-            case HandOverBatch batch when HasSenderAddressOf(batch.From):
-                _coordinator.OnHandOvers(batch);
-                break;
-            case CacheSpace report:
-                _coordinator.Caches.OnReport(report, NowMs);
-                break;
-            case CachesFull report:
-                _coordinator.Caches.OnReport(new CacheSpace(report.From, FreeBytes: 0, IsFull: true), NowMs);
+            case AnnouncementBatch announcements when announcements.From != _node.Self:
+            case HandOverBatch handOvers when HasSenderAddressOf(handOvers.From):
+            case CacheSpace or CachesFull:
+                _coordinator.TryHandle(message);
                 break;
             case RecentUse report:
                 _node.Recency?.OnReport(report, NowMs);
@@ -263,10 +243,12 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     }
 
     // Step 2: the gateway forwards requests to the owner of their shards.
-    private void ForwardToOwner(int owner, RequestBatch batch)
+    private void SendToCoordinators(MemberSet members, object message)
     {
-        _telemetry.CountForwardedBatch();
-        _node.EncodeToSend(batch).SendTo(_node.Peers[owner].Coordinator, Self);
+        if (message is RequestBatch)
+            _telemetry.CountForwardedBatch();
+        foreach (var member in members)
+            _node.EncodeToSend(message).SendTo(_node.Peers[member].Coordinator, Self);
     }
 
     // Step 3: the owner receives requests from another member or from a .NET client.
@@ -286,20 +268,23 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 recency.OnRequest(request.Key, _lastActivityMs);
         }
         _telemetry.Traces.StartOwnerActivities(batch);
-        _coordinator.OnRequests(batch, new ReplyTarget(gateway), caller.Requester);
+        _coordinator.TryHandle(batch, new ReplyTarget(gateway), caller.Requester);
     }
 
     // Step 4: the owner sends Prepare, Accept or Confirm to the replicas, which can include its own.
-    private void SendToReplicas(MemberSet members, ReplicaRequest request, MemberSet deltaRecipients)
+    private void SendToReplicas(MemberSet members, object message, MemberSet deltaRecipients)
     {
-        _telemetry.OnReplicaRequest(_node, request, members, _membershipView);
-        members -= SendDeltas(members & deltaRecipients, request);
-        var frame = members.Without(_node.Self).IsEmpty ? default : _node.EncodeToSend(request);
+        if (message is ReplicaRequest request)
+        {
+            _telemetry.OnReplicaRequest(_node, request, members, _membershipView);
+            members -= SendDeltas(deltaRecipients, request);
+        }
+        var frame = members.Without(_node.Self).IsEmpty ? default : _node.EncodeToSend(message);
         foreach (var member in members)
         {
             var replica = _node.Peers[member].Replica;
             if (member == _node.Self)
-                replica.Tell(request, Self);
+                replica.Tell(message, Self);
             else
                 frame.SendTo(replica, ActorRefs.NoSender);
         }
@@ -323,7 +308,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnReplicaResponse(ReplicaResponse response)
     {
         _telemetry.OnReplicaResponse(response);
-        _coordinator.Proposer.OnResponse(response);
+        _coordinator.TryHandle(response);
     }
 
     // Step 6: the owner replies to the gateway. ReplyQueue calls this method as soon as the transport has capacity.
@@ -340,27 +325,26 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnReplyBatch(ReplyBatch batch, IActorRef owner, Frame frame)
     {
         if (_authorizer.MayReply(_node, owner, frame))
-            _coordinator.OnReplies(batch);
+            _coordinator.TryHandle(batch);
     }
 
     // Sends the requests and replies that the state machine has queued (steps 2, 4 and 6).
     private void OnFlush()
     {
         _isFlushScheduled = false;
-        var output = _coordinator.Flush();
-        foreach (var (members, request) in output.ToReplicas)
-            SendToReplicas(members, request, output.DeltaRecipients);
-        foreach (var (owner, batch) in output.ToCoordinator)
-            ForwardToOwner(owner, batch);
-        foreach (var (member, batch) in output.HandOvers)
-            _node.EncodeToSend(batch).SendTo(_node.Peers[member].Coordinator, Self);
-        foreach (var (member, response) in output.RefreshResponses)
-            _node.Peers[member].Replica.Tell(member == _node.Self ? response : _node.Encode(response), ActorRefs.NoSender);
         _replies.SendQueued();
-        foreach (var (gateway, batch) in output.ToGateway)
-            _replies.Send(gateway.GetAddress<IActorRef>(), batch);
+        foreach (var message in _coordinator.Flush())
+        {
+            if (message.To == Destination.Replica)
+                SendToReplicas(message.Members, message.Body, message.DeltaRecipients);
+            else if (message.To == Destination.Coordinator)
+                SendToCoordinators(message.Members, message.Body);
+            else if (message.To == Destination.Gateway)
+                _replies.Send(message.Gateway.GetAddress<IActorRef>(), (ReplyBatch)message.Body);
+            else
+                ((Action)message.Body)();
+        }
         _otherCells.Flush(NowMs);
-        output.OnPaused?.Invoke();
         ScheduleRecheck();
         DecodeQueuedClientFrames();
     }
@@ -454,9 +438,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _lastAnnounceMs = 0;
         _membershipView = view;
         _coordinator.IsReady = view.State != NodeState.Waiting;
-        _coordinator.SetInstallingMembers(view.Installing);
-        _coordinator.SetReachable(view.Usable, view.Suspected, view.Demoted, view.WarmingUp.Without(_node.Self));
-        _coordinator.SetDiskFullMembers(view.Full, view.Budgets);
+        var warmingUp = view.WarmingUp.Without(_node.Self);
+        _coordinator.SetView(new(view.Usable, view.Suspected, view.Demoted, warmingUp, view.Installing, view.Full, view.Budgets));
         _caches.OnViewChanged(_node, view, NowMs);
         PublishCellSpace();
         ReleaseStartupRequests();
@@ -479,13 +462,15 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnTick()
     {
         var now = NowMs;
-        _load.UpdateOverload(_coordinator.Gateway, hasBacklog: HasQuorum && _coordinator.HasBacklog, now);
+        var peers = PeerDirectory.For(Context.System);
+        peers.IsOverloaded = _overload.Update(HasQuorum && _coordinator.HasBacklog, now);
+        _coordinator.Gateway.TimeoutMultiplier = peers.TimeoutMultiplier;
+        _coordinator.IsPageCollectorBehind = _node.IsPageCollectorBehind;
         _coordinator.OnTick(now);
         _otherCells.Links.OnTick(now);
         _authorizer.WriteAudit?.OnTick(now);
         ReleaseStartupRequests();
-        _coordinator.Proposer.Context.Pages.OnTick(_node.IsPageCollectorBehind, now);
-        _telemetry.OnTick(_coordinator.Gateway, _coordinator.Proposer, now);
+        _telemetry.OnTick(_coordinator, now);
         _node.Load.OnTick();
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
             Context.Parent.Tell(owned, Self);
@@ -538,9 +523,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private void UpdateClocks(object message)
     {
-        var now = NowMs;
-        _load.Pacer.NowMs = now;
-        _coordinator.Wake(now);
+        _coordinator.Wake(NowMs);
         // Update the cluster time for every message instead of only on ticks. After a process pause, other messages are
         // processed before the next tick.
         _coordinator.SetTime(_node.ClusterTime);

@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using Firecloud.Actors.Runtime;
-using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -58,13 +57,13 @@ internal sealed class CoordinatorTelemetry(NodeCounters counters)
     public void OnRequestReport(RequestReport report) => _meter.Record(report);
 
     /// <summary>Copies the totals of the state machines to the node's counters.</summary>
-    public void OnTick(Gateway gateway, Proposer proposer, long nowMs)
+    public void OnTick(Protocol.Coordinators.Coordinator coordinator, long nowMs)
     {
-        _counters.PagesWritten = proposer.Context.Pages.Written;
-        _counters.PagesDeleted = proposer.Context.Pages.Deleted;
-        _counters.ThrottledWrites = proposer.Context.ThrottledWrites;
-        _counters.ShardsOwned = proposer.OwnedShardCount;
-        _counters.RequestsPending = gateway.UnfinishedCount;
+        _counters.PagesWritten = coordinator.Totals.PagesWritten;
+        _counters.PagesDeleted = coordinator.Totals.PagesDeleted;
+        _counters.ThrottledWrites = coordinator.Totals.ThrottledWrites;
+        _counters.ShardsOwned = coordinator.Proposer.OwnedShardCount;
+        _counters.RequestsPending = coordinator.Gateway.UnfinishedCount;
         if (_meter.TakeSummary(nowMs) is { } operations)
             _counters.Operations = operations;
     }

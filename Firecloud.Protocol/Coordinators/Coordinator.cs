@@ -18,33 +18,6 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Coordinators;
 
-/// <summary>The messages that a coordinator needs to send after a batch of inputs.</summary>
-internal sealed class CoordinatorOutput
-{
-    /// <summary>Gets the requests for replicas, each with its recipients. The recipients may include the local replica.</summary>
-    public List<(MemberSet Members, ReplicaRequest Request)> ToReplicas { get; } = [];
-
-    /// <summary>Gets or sets the members that should receive <see cref="ReplicaRequest.ToDeltas"/> if they support it.</summary>
-    public MemberSet DeltaRecipients { get; set; }
-
-    /// <summary>Gets the request batches for the coordinators of other members.</summary>
-    public List<(int Member, RequestBatch Batch)> ToCoordinator { get; } = [];
-
-    /// <summary>Gets or sets the claims and releases of shards for the coordinators of other members.</summary>
-    public (int Member, HandOverBatch Batch)[] HandOvers { get; set; } = [];
-
-    /// <summary>Gets or sets the callback of <see cref="Coordinator.PauseForEpoch"/> if it is due, or null.</summary>
-    public Action? OnPaused { get; set; }
-
-    /// <summary>Gets the reply batches for remote gateways, each with its destination.</summary>
-    public List<(ReplyTarget Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
-
-    /// <summary>
-    /// Gets or sets the responses to the replicas' refresh requests. The recipients may include the local replica.
-    /// </summary>
-    public (int Member, RefreshResponse Response)[] RefreshResponses { get; set; } = [];
-}
-
 /// <summary>The capacity limits and intervals of a coordinator.</summary>
 /// <param name="Gateway">The limits of the coordinator's gateway.</param>
 /// <param name="Proposer">The limits of the coordinator's proposer.</param>
@@ -86,7 +59,7 @@ internal sealed class Coordinator
     private Configuration _configuration;
     private ProposerContext _context;
     private Admission _admission;
-    private (MemberSet Members, MemberSet Suspected, MemberSet Demoted, MemberSet WarmingUp) _view;
+    private CoordinatorView _view;
     private Action? _onPaused;
     private bool _isStopping;
     private long _epochGraceEndMs = long.MinValue;
@@ -223,11 +196,48 @@ internal sealed class Coordinator
     /// <summary>Submits a request from a local client to the node's gateway.</summary>
     public void Submit(PendingRequest pending) => Gateway.Submit(pending);
 
-    /// <summary>Handles a batch of requests from the gateway of another node or of a client.</summary>
-    /// <param name="batch">The received batch.</param>
-    /// <param name="replyTo">The destination of the replies.</param>
-    /// <param name="from">The authenticated identity of the sender.</param>
-    public void OnRequests(RequestBatch batch, ReplyTarget replyTo, Requester from = default)
+    /// <summary>Handles a message of a gateway, a replica or another coordinator.</summary>
+    /// <param name="message">The message, which the host has authorized.</param>
+    /// <param name="replyTo">The address of the sender, if it is a gateway.</param>
+    /// <param name="from">The authenticated identity of the sender, if it is a gateway.</param>
+    /// <returns>False if the message is not for a coordinator.</returns>
+    public bool TryHandle(object message, ReplyTarget replyTo = default, Requester from = default)
+    {
+        switch (message)
+        {
+            case ReplicaResponse response:
+                Proposer.OnResponse(response);
+                return true;
+            case RequestBatch batch:
+                OnRequests(batch, replyTo, from);
+                return true;
+            case ReplyBatch batch:
+                OnReplies(batch);
+                return true;
+            case AnnouncementBatch batch:
+                OnAnnouncements(batch);
+                return true;
+            case HandOverBatch batch:
+                OnHandOvers(batch);
+                return true;
+            case RefreshRequest request:
+                OnRefresh(request);
+                return true;
+            case PromisedBallots promises:
+                OnPromises(promises.ByShard);
+                return true;
+            case CacheSpace report:
+                Caches.OnReport(report, _context.NowMs);
+                return true;
+            case CachesFull report:
+                Caches.OnReport(new CacheSpace(report.From, FreeBytes: 0, IsFull: true), _context.NowMs);
+                return true;
+            default:
+                return false;
+        }
+    }
+
+    private void OnRequests(RequestBatch batch, ReplyTarget replyTo, Requester from)
     {
         var peer = _gateways.GetOrAdd(batch.Gateway, from, replyTo, _context.LastSequence);
         if (!_rules.AtMostOnce.IsInOrder(peer, batch.Serial))
@@ -249,10 +259,7 @@ internal sealed class Coordinator
         }
     }
 
-    /// <summary>
-    /// Handles replies from another coordinator. Replies to forwarded requests are relayed to the original gateway.
-    /// </summary>
-    public void OnReplies(ReplyBatch batch)
+    private void OnReplies(ReplyBatch batch)
     {
         foreach (var reply in batch.Replies)
         {
@@ -263,11 +270,8 @@ internal sealed class Coordinator
         }
     }
 
-    /// <summary>
-    /// Records the ballots that the local replica has promised, indexed by shard. The coordinator's next ballots must exceed
-    /// these promises, or the replica would reject its writes.
-    /// </summary>
-    public void OnPromises(IReadOnlyList<Ballot> promised)
+    // The next ballots must exceed the promises of the local replica, or it would reject this coordinator's writes.
+    private void OnPromises(IReadOnlyList<Ballot> promised)
     {
         for (var shard = 0; shard < promised.Count; shard++)
         {
@@ -276,8 +280,7 @@ internal sealed class Coordinator
         }
     }
 
-    /// <summary>Handles the ballots and chosen versions that another shard owner has announced.</summary>
-    public void OnAnnouncements(AnnouncementBatch batch)
+    private void OnAnnouncements(AnnouncementBatch batch)
     {
         foreach (var announcement in batch.Announcements)
         {
@@ -286,17 +289,15 @@ internal sealed class Coordinator
         }
     }
 
-    /// <inheritdoc cref="HandOverTracker.OnMessage"/>
-    public void OnHandOvers(HandOverBatch batch)
+    private void OnHandOvers(HandOverBatch batch)
     {
         // The members end a warm-up at slightly different times. Follow the first, or the shards would move back and forth.
         if (!batch.Claim.IsNone && _view.WarmingUp.Contains(batch.From))
-            SetReachable(_view.Members, _view.Suspected, _view.Demoted, _view.WarmingUp.Without(batch.From));
+            SetView(_view with { WarmingUp = _view.WarmingUp.Without(batch.From) });
         _context.HandOvers.OnMessage(batch);
     }
 
-    /// <summary>Handles a replica's request to rewrite records or to check expired values.</summary>
-    public void OnRefresh(RefreshRequest request)
+    private void OnRefresh(RefreshRequest request)
     {
         Proposer.Refreshes.Start(request);
         foreach (var key in request.Expired)
@@ -307,45 +308,36 @@ internal sealed class Coordinator
         }
     }
 
-    /// <summary>
-    /// Updates the view of the members. Requests avoid the members in the last three sets, but their votes still count. The sets
-    /// are routing hints, and safety does not depend on them.
-    /// </summary>
-    /// <param name="members">The reachable members that can vote, including the local member if it can vote.</param>
-    /// <param name="suspected">The members that have recently stopped responding.</param>
-    /// <param name="demoted">The members that must give up their shards, which can include the local member.</param>
-    /// <param name="warmingUp">The other members that have just started.</param>
-    public void SetReachable(
-        MemberSet members,
-        MemberSet suspected = default,
-        MemberSet demoted = default,
-        MemberSet warmingUp = default
-    )
+    /// <summary>Replaces the view of the members.</summary>
+    public void SetView(CoordinatorView view)
     {
         // If every quorum needs this member and a suspected one, no takeover can succeed, and giving up would abort writes.
         var votes = _configuration.Votes;
-        if (!votes.IsQuorum(members - suspected) && !votes.IsQuorum(members.Without(_self)))
-            suspected = [];
-        _view = (members, suspected, demoted, warmingUp);
-        Proposer.SetReachable(members, suspected, ineligible: demoted | warmingUp);
-        Gateway.SetReachable(members, suspected | demoted | warmingUp, _context.Reachability.Responding);
+        if (!votes.IsQuorum(view.Usable - view.Suspected) && !votes.IsQuorum(view.Usable.Without(_self)))
+            view = view with { Suspected = [] };
+        _view = view;
+        _context.Reachability.InstallingMembers = view.Installing;
+        _context.Reachability.DiskFullMembers = view.DiskFull;
+        _context.Reserve.Budgets = view.Budgets;
+        Proposer.SetReachable(view.Usable, view.Suspected, ineligible: view.Demoted | view.WarmingUp);
+        Gateway.SetReachable(view.Usable, view.Suspected | view.Demoted | view.WarmingUp, _context.Reachability.Responding);
         // Notify the gateways whose requests were forwarded to an owner that has stopped responding. Those gateways cannot
         // observe the owner's failure and would otherwise wait for a timeout.
         foreach (var lost in _forwardedRequests.TakeLost(_context.Reachability.Responding))
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
 
-    /// <summary>Sets the members that responded in the previous epoch and have not confirmed the current one yet.</summary>
-    public void SetInstallingMembers(MemberSet members) => _context.Reachability.InstallingMembers = members;
+    /// <summary>Sets the size up to which an edit may grow a value, in bytes.</summary>
+    public void SetMaxValueBytes(int bytes) => _context.MaxValueBytes = bytes;
 
-    /// <summary>Sets the members whose disks have no space for new values. Safety does not depend on this hint.</summary>
-    /// <param name="members">The members.</param>
-    /// <param name="budgets">The reserve budgets, indexed by member.</param>
-    public void SetDiskFullMembers(MemberSet members, IReadOnlyList<ReserveBudget> budgets)
-    {
-        _context.Reachability.DiskFullMembers = members;
-        _context.Reserve.Budgets = budgets;
-    }
+    /// <summary>Gets or sets a value indicating whether the writers of B+-tree pages must be throttled.</summary>
+    public bool IsPageCollectorBehind { get; set; }
+
+    public TransactionCounters TransactionCounters => _context.TransactionCounters;
+
+    /// <summary>Gets the totals since the start of the coordinator.</summary>
+    public (long PagesWritten, long PagesDeleted, long ThrottledWrites) Totals =>
+        (_context.Pages.Written, _context.Pages.Deleted, _context.ThrottledWrites);
 
     /// <inheritdoc cref="Shards.ReserveGuard.GrowthBudgetBytes"/>
     public long GrowthBudgetBytes => _context.Reserve.GrowthBudgetBytes;
@@ -369,6 +361,7 @@ internal sealed class Coordinator
     public void Wake(long nowMs)
     {
         Gateway.Wake(nowMs);
+        _limits.Gateway.Pacer?.NowMs = nowMs;
         if (nowMs > _lastInputMs && nowMs - _lastInputMs > _limits.TickMs + (PauseThresholdMs * Gateway.TimeoutMultiplier))
             Proposer.StepDownAll();
         _context.Calls.NowMs = nowMs;
@@ -383,6 +376,7 @@ internal sealed class Coordinator
         _context.Calls.HedgedReads is { MayNeedHedging: true } or { HasUnsent: true }
         || _context.DelayedAccepts.HasUnsent
         || !_context.HandOvers.IsIdle
+        || _limits.Gateway.Pacer is { IsPausing: true }
         || Proposer.Outbox.ToAll.Count > 0
         || Array.Exists(Gateway.Outbox, requests => requests.Count > 0);
 
@@ -392,6 +386,7 @@ internal sealed class Coordinator
     {
         Gateway.OnTick(nowMs);
         Proposer.OnTick(nowMs);
+        _context.Pages.OnTick(IsPageCollectorBehind, nowMs);
         _pulls.OnTick(nowMs);
         _forwardedRequests.OnTick(nowMs);
         _clientRequests.OnTick(nowMs);
@@ -423,18 +418,14 @@ internal sealed class Coordinator
 
     /// <summary>Completes a batch of inputs and collects the resulting messages.</summary>
     /// <returns>The messages that the caller must send.</returns>
-    public CoordinatorOutput Flush()
+    public List<CoordinatorMessage> Flush()
     {
-        var output = new CoordinatorOutput();
-        Caches.Update(_configuration.Votes, _view.Members, _context.NowMs);
+        List<CoordinatorMessage> output = [];
+        Caches.Update(_configuration.Votes, _view.Usable, _context.NowMs);
         _admission.CompleteVerifications();
         // Held requests arrived before the waiting ones, so they start first. This also ends the hand-overs of a pause.
         Proposer.ResumeHeldRequests();
-        if (_onPaused is not null && _context.HandOvers.IsSettled)
-        {
-            output.OnPaused = _onPaused;
-            _onPaused = null;
-        }
+        var onPaused = _context.HandOvers.IsSettled ? Interlocked.Exchange(ref _onPaused, null) : null;
         _resolver.Resolve(_context.LockWaits.Overdue);
         foreach (var pull in Drain(Proposer.Outbox.Pulls))
             _pulls.Start(pull, _context.NowMs);
@@ -444,9 +435,6 @@ internal sealed class Coordinator
         RunLocally();
         // No request starts from here on, so that one Confirm call covers all reads of the batch.
         Proposer.Flush();
-        Proposer.Refreshes.Complete(output);
-        output.HandOvers = _context.HandOvers.TakeMessages();
-        output.DeltaRecipients = _context.DeltaRecipients.Members;
         var writes = Proposer.Outbox.TakeToAll(_context.NowMs);
         _context.ContendedKeys.Extend(writes); // Only the last write of a key in the batch needs the extended list.
         SendToReplicas(_context.DelayedAccepts.Add(writes, _context.NowMs), writes);
@@ -455,19 +443,23 @@ internal sealed class Coordinator
         var (recipients, reads) = _context.Calls.HedgedReads.TakeBatch(_context.NowMs, _context.Reachability.Responsive);
         SendToReplicas(recipients, reads);
         for (var member = 0; member < _configuration.Members.Count; member++)
-        {
             SendToReplicas([member], Drain(Proposer.Outbox.ToMember[member]));
-            if (member == _self)
-                continue;
+        foreach (var member in MemberSet.FirstN(_configuration.Members.Count).Without(_self))
+        {
             foreach (var part in Batching.Split(Gateway.TakeBatch(member, _context.NowMs), _limits.FrameSize))
-                output.ToCoordinator.Add((member, Gateway.CreateBatch(part)));
+                output.Add(new(Destination.Coordinator, [member], Gateway.CreateBatch(part)));
         }
+        foreach (var (member, batch) in _context.HandOvers.TakeMessages())
+            output.Add(new(Destination.Coordinator, [member], batch));
+        Proposer.Refreshes.Complete(output);
         foreach (var peer in _gatewaysWithReplies)
         {
             foreach (var part in Batching.Split(Drain(peer.Replies), _limits.FrameSize))
-                output.ToGateway.Add((peer.ReplyTo, new ReplyBatch(_self, part)));
+                output.Add(new(Destination.Gateway, [], new ReplyBatch(_self, part)) { Gateway = peer.ReplyTo });
         }
         _gatewaysWithReplies.Clear();
+        if (onPaused is not null)
+            output.Add(new(Destination.Host, [], onPaused));
         return output;
 
         void SendToReplicas(MemberSet members, ReplicaItem[] items)
@@ -476,7 +468,9 @@ internal sealed class Coordinator
                 return;
             var request = new ReplicaRequest(_self, _configuration.Epoch, _boot, items);
             foreach (var part in Batching.Split(request, _limits.FrameSize))
-                output.ToReplicas.Add((members, part));
+                output.Add(
+                    new(Destination.Replica, members, part) { DeltaRecipients = members & _context.DeltaRecipients.Members }
+                );
         }
     }
 

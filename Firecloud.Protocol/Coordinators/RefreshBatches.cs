@@ -50,7 +50,7 @@ internal sealed class RefreshBatches(Proposer proposer)
     }
 
     /// <summary>Removes the completed batches, and adds their responses to the output.</summary>
-    public void Complete(CoordinatorOutput output)
+    public void Complete(List<CoordinatorMessage> output)
     {
         for (var i = _batches.Count - 1; i >= 0; i--)
         {
@@ -64,7 +64,7 @@ internal sealed class RefreshBatches(Proposer proposer)
                 RefreshResponse.MaxBatchFactor
             );
             var response = new RefreshResponse(_context.Self, batch.Request.Id, batch.Written > 0, (int)factor);
-            output.RefreshResponses = [.. output.RefreshResponses, (batch.Request.From, response)];
+            output.Add(new(Destination.Replica, [batch.Request.From], response));
         }
     }
 

@@ -193,10 +193,6 @@ internal sealed class ReplicaOutbox(int memberCount, int self, int frameSize)
     }
 }
 
-/// <summary>Notifies the local coordinator that its replica has started to vote, and reports the replica's promises.</summary>
-/// <param name="ByShard">The promised ballot of each shard.</param>
-internal sealed record PromisedBallots(IReadOnlyList<Ballot> ByShard);
-
 /// <summary>Notifies the hosting actor that the store has synced the identity of the newly bootstrapped cluster.</summary>
 internal sealed record ClusterIdentitySynced;
 

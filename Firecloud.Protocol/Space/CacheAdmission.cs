@@ -4,8 +4,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Space;
 
 /// <summary>
-/// Combines the members' <see cref="CacheSpace"/> reports. It decides which member evicts, and whether cache writes wait or are
-/// refused. See "Eviction" in docs/internals/protocol.md.
+/// Combines the members' <see cref="CacheSpace"/> reports. It decides whether cache writes wait or are refused.
+/// See "Eviction" in docs/internals/protocol.md.
 /// </summary>
 /// <param name="caches">The keys that hold caches.</param>
 internal sealed class CacheAdmission(CacheKeys caches)

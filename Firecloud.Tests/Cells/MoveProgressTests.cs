@@ -132,7 +132,7 @@ public sealed class MoveProgressTests
         var source = new Node(cell: 0);
 
         foreach (var member in Source.Votes.AllMembers)
-            source.Coordinator.OnRefresh(new RefreshRequest(member, [], []) { Expired = [MovedKey] });
+            source.Coordinator.TryHandle(new RefreshRequest(member, [], []) { Expired = [MovedKey] });
 
         var sent = Assert.Single(source.SentToOtherCell);
         Assert.Equal((MovedKey, true), (sent.Key, sent.Operation.IsGet));

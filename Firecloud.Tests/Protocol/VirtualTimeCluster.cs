@@ -24,6 +24,7 @@ internal sealed class VirtualTimeCluster
     private readonly double[] _busyUntilMs = new double[Votes.MaxMembers];
     private readonly Configuration _configuration;
     private readonly HashSet<int> _rechecking = [];
+    private readonly long[,] _lastDueMs = new long[Votes.MaxMembers, Votes.MaxMembers];
     private long _order;
 
     public VirtualTimeCluster(CoordinatorLimits limits, int shards, int keysPerRefresh = 256)
@@ -59,6 +60,9 @@ internal sealed class VirtualTimeCluster
 
     /// <summary>Gets or sets the latency of a message to another node, in milliseconds. Local messages have no latency.</summary>
     public int DelayMs { get; set; } = 1;
+
+    /// <summary>Gets the source of additional delays, which interleave the messages of different links, or null.</summary>
+    public Random? Jitter { get; init; }
 
     /// <summary>Gets or sets the time that a replica takes to respond, in milliseconds.</summary>
     public int ResponseDelayMs { get; set; }
@@ -107,6 +111,12 @@ internal sealed class VirtualTimeCluster
     public TimedCall Call(int nodeIndex, Key key, Operation operation, int timeoutMs = 5000, Flow? flow = null)
     {
         var call = new TimedCall(this, key, operation, timeoutMs) { CalledAtMs = NowMs, Flow = flow ?? Flow.Local };
+        return Submit(nodeIndex, call);
+    }
+
+    public T Submit<T>(int nodeIndex, T call)
+        where T : PendingRequest
+    {
         Nodes[nodeIndex].Submit(call);
         Flush(nodeIndex);
         return call;
@@ -125,7 +135,7 @@ internal sealed class VirtualTimeCluster
     public void SendUntrustedBatch(int nodeIndex, RequestBatch batch)
     {
         Nodes[nodeIndex]
-            .OnRequests(batch, new ReplyTarget(Nodes.Length), new Requester("attacker", "elsewhere", IsTrusted: false));
+            .TryHandle(batch, new ReplyTarget(Nodes.Length), new Requester("attacker", "elsewhere", IsTrusted: false));
         Flush(nodeIndex);
     }
 
@@ -134,11 +144,17 @@ internal sealed class VirtualTimeCluster
     public void RunUntil(long ms)
     {
         while (_events.TryPeek(out _, out var next) && next.AtMs <= ms)
-        {
-            NowMs = next.AtMs;
-            _events.Dequeue()();
-        }
+            RunEvents(1);
         NowMs = ms;
+    }
+
+    public void RunEvents(int count)
+    {
+        for (; count > 0 && _events.TryDequeue(out var action, out var due); count--)
+        {
+            NowMs = due.AtMs;
+            action();
+        }
     }
 
     private void Tick(int node)
@@ -148,6 +164,8 @@ internal sealed class VirtualTimeCluster
             Nodes[node].SetTime(new ClusterTime(wallMs, wallMs));
         Nodes[node].OnTick(NowMs);
         _scanners[node].OnTick(_configuration, _configuration.Votes.AllMembers.Without(FailedMember), NowMs, wallMs);
+        if (Nodes[node].TakeAnnouncements() is { } announcements)
+            Send(node, new(Destination.Coordinator, MemberSet.All.Without(node), announcements));
         Flush(node);
         Schedule(TickMs, () => Tick(node));
     }
@@ -155,7 +173,7 @@ internal sealed class VirtualTimeCluster
     private void Report(int from, int to, RefreshRequest request)
     {
         RefreshRequests++;
-        Send(from, to, () => Nodes[to].OnRefresh(request));
+        Send(from, to, () => Nodes[to].TryHandle(request));
     }
 
     private void Flush(int from)
@@ -170,22 +188,22 @@ internal sealed class VirtualTimeCluster
                 Flush(from);
             });
         }
-        foreach (var (members, request) in output.ToReplicas)
+        output.ForEach(message => Send(from, message));
+    }
+
+    private void Send(int from, CoordinatorMessage message)
+    {
+        (message.Body as Action)?.Invoke();
+        var members = message.To == Destination.Gateway ? [message.Gateway.GetAddress<int>()] : message.Members;
+        foreach (var to in members & _configuration.Votes.AllMembers)
         {
-            for (var to = 0; to < Nodes.Length; to++)
-            {
-                if (members.Contains(to))
-                    SendToReplica(from, to, output.DeltaRecipients.Contains(to) ? request.ToDeltas() ?? request : request);
-            }
+            if (message.To != Destination.Replica)
+                Send(from, to, () => Nodes[to].TryHandle(message.Body, new ReplyTarget(from), Member));
+            else if (message.Body is ReplicaRequest request)
+                SendToReplica(from, to, message.DeltaRecipients.Contains(to) ? request.ToDeltas() ?? request : request);
+            else
+                Send(from, to, () => _scanners[to].OnResponse((RefreshResponse)message.Body));
         }
-        foreach (var (to, response) in output.RefreshResponses)
-            Send(from, to, () => _scanners[to].OnResponse(response));
-        foreach (var (to, batch) in output.ToCoordinator)
-            Send(from, to, () => Nodes[to].OnRequests(batch, new ReplyTarget(from), Member));
-        foreach (var (to, batch) in output.HandOvers)
-            Send(from, to, () => Nodes[to].OnHandOvers(batch));
-        foreach (var (gateway, batch) in output.ToGateway.Where(g => g.Gateway.GetAddress<int>() < Nodes.Length))
-            Send(from, gateway.GetAddress<int>(), () => Nodes[gateway.GetAddress<int>()].OnReplies(batch));
     }
 
     private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>
@@ -203,7 +221,7 @@ internal sealed class VirtualTimeCluster
             var accepts = request.Items.Count(item => item.Operation == ReplicaOperation.Accept);
             _busyUntilMs[to] = Math.Max(_busyUntilMs[to], NowMs) + (accepts * MsPerAccept[to]) + (accepts > 0 ? SyncMs : 0);
             Schedule(ResponseDelayMs + ExtraResponseDelayMs[to] + (int)(_busyUntilMs[to] - NowMs), () =>
-                Send(to, from, () => Nodes[from].Proposer.OnResponse(response))
+                Send(to, from, () => Nodes[from].TryHandle(response))
             );
         });
 
@@ -211,7 +229,10 @@ internal sealed class VirtualTimeCluster
     {
         if (from == FailedMember || to == FailedMember)
             return;
-        Schedule(from == to ? 0 : DelayMs, () =>
+        var dueMs = NowMs + (from == to ? 0 : DelayMs);
+        if (Jitter is not null)
+            _lastDueMs[from, to] = dueMs = Math.Max(_lastDueMs[from, to], dueMs + Jitter.Next(3));
+        Schedule((int)(dueMs - NowMs), () =>
         {
             action();
             Flush(to);

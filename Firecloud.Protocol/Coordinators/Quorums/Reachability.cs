@@ -16,7 +16,7 @@ internal sealed class Reachability(Configuration configuration, int self)
     /// <summary>Gets the reachable members that are not suspected of failure. Shard owners are selected from them.</summary>
     public MemberSet Responsive { get; private set; } = configuration.Votes.AllMembers;
 
-    /// <inheritdoc cref="Coordinator.SetInstallingMembers"/>
+    /// <inheritdoc cref="CoordinatorView.Installing"/>
     public MemberSet InstallingMembers { get; set; }
 
     /// <summary>Gets the members whose replies are worth waiting for, including those that should own no shards.</summary>

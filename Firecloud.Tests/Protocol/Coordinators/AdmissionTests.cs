@@ -195,7 +195,7 @@ public class AdmissionTests
         SendRequests(node, Member, 2, Make.Request(1, Make.Put("a"), ballot));
         for (var i = 0ul; i < 1000; i++)
         {
-            node.OnRequests(
+            node.TryHandle(
                 new RequestBatch(1000 + i, 1, [Make.Request(i, Operation.Get, ballot)]),
                 new ReplyTarget("flood"),
                 Client
@@ -278,7 +278,7 @@ public class AdmissionTests
                 {
                     var frame = RandomMessages.Codec.Encode(new RandomMessages(random).Next(MessageKind.Requests));
                     var batch = (RequestBatch)RandomMessages.Codec.Decode(frame);
-                    node.OnRequests(batch, new ReplyTarget("there"), random.Next(2) == 0 ? Client : Member);
+                    node.TryHandle(batch, new ReplyTarget("there"), random.Next(2) == 0 ? Client : Member);
                     var output = node.Flush();
                     object[] sent =
                     [
@@ -310,7 +310,7 @@ public class AdmissionTests
     // Makes the node the shard owner by sending it a get, and returns the node's ballot.
     private Ballot GetOwnedBallot(Coordinator node)
     {
-        node.OnRequests(
+        node.TryHandle(
             new RequestBatch(NodeGatewayId + 1, ++_serial, [Make.Request(999, Operation.Get, mode: RequestMode.MustOwn)]),
             new ReplyTarget("asker"),
             Member
@@ -319,20 +319,20 @@ public class AdmissionTests
     }
 
     private static void SendRequests(Coordinator node, Requester from, ulong serial, params Request[] requests) =>
-        node.OnRequests(new RequestBatch(NodeGatewayId, serial, requests), new ReplyTarget("there"), from);
+        node.TryHandle(new RequestBatch(NodeGatewayId, serial, requests), new ReplyTarget("there"), from);
 
     // Delivers messages until none is in flight, and returns the replies sent to gateways.
-    private List<Reply> RunUntilIdle(Coordinator node, CoordinatorOutput? output = null)
+    private List<Reply> RunUntilIdle(Coordinator node, List<CoordinatorMessage>? output = null)
     {
         var replies = new List<Reply>();
         for (output ??= node.Flush(); ; output = node.Flush())
         {
             replies.AddRange(output.ToGateway.SelectMany(g => g.Batch.Replies));
             ReplicaRequest[] requests = [.. output.ToReplicas.Select(r => r.Request)];
-            if (requests.Length == 0 && output.ToGateway.Count == 0 && output.HandOvers.Length == 0)
+            if (requests.Length == 0 && output.ToGateway.Count == 0 && output.HandOvers.Count == 0)
                 return replies;
             foreach (var (member, batch) in output.HandOvers)
-                node.OnHandOvers(new HandOverBatch(member, Ballot.None, HasReleased: !batch.Claim.IsNone));
+                node.TryHandle(new HandOverBatch(member, Ballot.None, HasReleased: !batch.Claim.IsNone));
             foreach (var request in requests)
             {
                 foreach (var acceptor in _replicas.Acceptors)

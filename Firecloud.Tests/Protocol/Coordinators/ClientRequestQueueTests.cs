@@ -96,7 +96,7 @@ public sealed class ClientRequestQueueTests
         Send(1);
         Send(2);
         TakeForwarded();
-        _node.OnRequests(new RequestBatch(56, 1, []), new ReplyTarget("another"), Client);
+        _node.TryHandle(new RequestBatch(56, 1, []), new ReplyTarget("another"), Client);
         Reply(1);
         Assert.Empty(TakeForwarded());
         Assert.Contains((2ul, ReplyStatus.Busy), _replies);
@@ -132,18 +132,18 @@ public sealed class ClientRequestQueueTests
         var limits = new CoordinatorLimits(gateway, OwnerHarness.Limits, MaxGateways: 1, FrameSize: 48 << 10);
         var node = new Coordinator(Make.Configuration(), 2, 102, limits, new Random(1)) { IsReady = true };
         node.OnTick(StartMs);
-        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.TryHandle(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
         return node;
     }
 
     private void Send(ulong number, RequestMode mode = RequestMode.Any, Requester? from = null, ushort tag = 0)
     {
         var request = Make.Request(number, Make.Put("v"), mode: mode | RequestMode.Forward) with { PrincipalTag = tag };
-        _node.OnRequests(new RequestBatch(55, ++_serial, [request]), new ReplyTarget("client"), from ?? Client);
+        _node.TryHandle(new RequestBatch(55, ++_serial, [request]), new ReplyTarget("client"), from ?? Client);
     }
 
     private void Reply(ulong number) =>
-        _node.OnReplies(
+        _node.TryHandle(
             new ReplyBatch(
                 0,
                 [

@@ -24,7 +24,7 @@ public class CoordinatorTests
     public void Coordinator_replies_to_a_remote_gateway_in_one_batch()
     {
         var node = CreateNode(0);
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a")), Make.Request(2, Make.Put("b"))), new ReplyTarget("there"));
+        node.TryHandle(Batch(1, Make.Request(1, Make.Put("a")), Make.Request(2, Make.Put("b"))), new ReplyTarget("there"));
         var (gateway, batch) = Assert.Single(node.Flush().ToGateway);
         Assert.Equal(("there", 0), (gateway.GetAddress<string>(), batch.From));
         Assert.Equal([1ul, 2], batch.Replies.Select(r => r.Id.Number));
@@ -37,16 +37,16 @@ public class CoordinatorTests
     public void Coordinator_ignores_duplicate_and_reordered_batches_from_a_gateway()
     {
         var node = CreateNode(0);
-        node.OnRequests(Batch(5, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        node.TryHandle(Batch(5, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         foreach (var serial in new ulong[] { 5, 4, 1 })
         {
-            node.OnRequests(Batch(serial, Make.Request(2, Make.Put("b"))), new ReplyTarget("there"));
+            node.TryHandle(Batch(serial, Make.Request(2, Make.Put("b"))), new ReplyTarget("there"));
         }
         Assert.Equal([1ul], Assert.Single(node.Flush().ToGateway).Batch.Replies.Select(r => r.Id.Number));
-        node.OnRequests(Batch(6, Make.Request(3, Make.Put("c"))), new ReplyTarget("there"));
+        node.TryHandle(Batch(6, Make.Request(3, Make.Put("c"))), new ReplyTarget("there"));
         Assert.Equal([3ul], Assert.Single(node.Flush().ToGateway).Batch.Replies.Select(r => r.Id.Number));
         // Sequence numbers are tracked separately for each gateway.
-        node.OnRequests(new RequestBatch(999, 1, [Make.Request(4, Make.Put("d"))]), new ReplyTarget("elsewhere"));
+        node.TryHandle(new RequestBatch(999, 1, [Make.Request(4, Make.Put("d"))]), new ReplyTarget("elsewhere"));
         Assert.Equal(new ReplyTarget("elsewhere"), Assert.Single(node.Flush().ToGateway).Gateway);
     }
 
@@ -56,8 +56,8 @@ public class CoordinatorTests
     public void Coordinator_starts_with_a_ballot_above_the_promise_of_the_local_replica()
     {
         var node = CreateNode(0);
-        node.OnPromises([.. Enumerable.Repeat(Make.Ballot(7), Make.Configuration().Shards)]);
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        node.TryHandle(new PromisedBallots([.. Enumerable.Repeat(Make.Ballot(7), Make.Configuration().Shards)]));
+        node.TryHandle(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         Assert.Equal(8u, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Ballot.Round);
     }
 
@@ -66,9 +66,9 @@ public class CoordinatorTests
     {
         var node = CreateNode(0);
         node.OnTick(10_000);
-        node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("early"));
+        node.TryHandle(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("early"));
         node.OnTick(10_900);
-        node.OnRequests(new RequestBatch(2, 1, [Make.Request(2, Make.Put("a"))]), new ReplyTarget("late"));
+        node.TryHandle(new RequestBatch(2, 1, [Make.Request(2, Make.Put("a"))]), new ReplyTarget("late"));
         Assert.Equal([new ReplyTarget("late"), new ReplyTarget("early")], node.GetRecentGateways());
         node.OnTick(11_100);
         Assert.Equal([new ReplyTarget("late")], node.GetRecentGateways());
@@ -79,7 +79,7 @@ public class CoordinatorTests
     {
         var node = CreateNode(0);
         node.IsReady = false;
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        node.TryHandle(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         Assert.Equal(ReplyStatus.NotReady, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
     }
 
@@ -87,8 +87,8 @@ public class CoordinatorTests
     public void Coordinator_forwards_a_request_to_the_shard_owner_and_relays_the_reply_to_the_gateway()
     {
         var node = CreateNode(2);
-        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
-        node.OnRequests(
+        node.TryHandle(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.TryHandle(
             Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
             new ReplyTarget("there")
         );
@@ -100,7 +100,7 @@ public class CoordinatorTests
             (0, 1ul, RequestMode.AsOwner | RequestMode.RequireHigherBallot),
             (member, forwarded.Id.Number, forwarded.Mode)
         );
-        node.OnReplies(
+        node.TryHandle(
             new ReplyBatch(
                 0,
                 [
@@ -117,7 +117,7 @@ public class CoordinatorTests
         var (gateway, replies) = Assert.Single(node.Flush().ToGateway);
         Assert.Equal(("there", ReplyStatus.BallotMismatch), (gateway.GetAddress<string>(), replies.Replies[0].Status));
         // A duplicate reply is ignored because the forwarded request is no longer pending.
-        node.OnReplies(
+        node.TryHandle(
             new ReplyBatch(
                 0,
                 [
@@ -137,8 +137,8 @@ public class CoordinatorTests
     public void Coordinator_tells_the_gateway_to_retry_a_forwarded_request_if_the_owner_becomes_unreachable()
     {
         var node = CreateNode(2);
-        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
-        node.OnRequests(
+        node.TryHandle(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.TryHandle(
             Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
             new ReplyTarget("there")
         );
@@ -153,7 +153,7 @@ public class CoordinatorTests
             (gateway.GetAddress<string>(), replies.Replies[0].Id.Number, replies.Replies[0].Attempt, replies.Replies[0].Status)
         );
         // A late reply is ignored, and the gateway is not notified twice.
-        node.OnReplies(
+        node.TryHandle(
             new ReplyBatch(
                 0,
                 [
@@ -174,8 +174,8 @@ public class CoordinatorTests
     public void Coordinator_redirects_a_non_forwardable_request_to_the_shard_owner()
     {
         var node = CreateNode(2);
-        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        node.TryHandle(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.TryHandle(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         var output = node.Flush();
         Assert.Empty(output.ToCoordinator);
         Assert.Equal(ReplyStatus.Redirect, Assert.Single(output.ToGateway).Batch.Replies[0].Status);
@@ -185,9 +185,9 @@ public class CoordinatorTests
     public void Coordinator_takes_over_a_shard_from_an_unreachable_owner()
     {
         var node = CreateNode(2);
-        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.TryHandle(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
         node.SetReachable([1, 2, 3]);
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward)), new ReplyTarget("there"));
+        node.TryHandle(Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward)), new ReplyTarget("there"));
         Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
     }
 
@@ -195,15 +195,15 @@ public class CoordinatorTests
     public void Coordinator_takes_over_a_shard_from_an_owner_that_is_suspected_to_have_failed()
     {
         var node = CreateNode(2);
-        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
-        node.OnRequests(
+        node.TryHandle(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
+        node.TryHandle(
             Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
             new ReplyTarget("there")
         );
         Assert.Single(node.Flush().ToCoordinator);
         node.SetReachable([0, 1, 2, 3], suspected: [0]);
         Assert.Equal(ReplyStatus.Deposed, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
-        node.OnRequests(Batch(2, Make.Request(2, Make.Put("a"), mode: RequestMode.Forward)), new ReplyTarget("there"));
+        node.TryHandle(Batch(2, Make.Request(2, Make.Put("a"), mode: RequestMode.Forward)), new ReplyTarget("there"));
         Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
     }
 
@@ -213,11 +213,11 @@ public class CoordinatorTests
         const int Writes = 60;
         for (var seed = 1; seed <= 100; seed++)
         {
-            var cluster = new InMemoryCluster(seed);
+            var cluster = CreateCluster(seed);
             var nodes = cluster.Nodes;
             for (var node = 1; node < 4 && cause == "return"; node++)
                 nodes[node].SetReachable([0, 1, 2, 3], warmingUp: [0]);
-            cluster.Run(1, Operation.Increment(1));
+            Run(cluster, 1, Operation.Increment(1));
             List<PendingCall> calls = [];
             bool? wasIdleWhenPaused = null;
             for (var i = 0; i < Writes; i++)
@@ -228,10 +228,10 @@ public class CoordinatorTests
                     nodes[informed].SetReachable([0, 1, 2, 3], demoted: cause == "demotion" ? [0] : []);
                 if (i == 10 && cause == "epoch")
                     nodes[1].PauseForEpoch(2, () => wasIdleWhenPaused = !nodes.Any(node => node.Proposer.HasUndecidedWrites));
-                calls.Add(cluster.Submit(1 + (i % 3), Operation.Increment(1)));
-                cluster.Deliver(count: 4);
+                calls.Add(Submit(cluster, 1 + (i % 3), Operation.Increment(1)));
+                cluster.RunEvents(count: 4);
             }
-            cluster.RunUntilIdle();
+            RunUntilIdle(cluster);
 
             Assert.Equal(Enumerable.Range(2, Writes), calls.Select(call => (int)GatewayHarness.GetResult(call).Number).Order());
             Assert.All(calls, call => Assert.False(call.MayHaveRun));
@@ -244,8 +244,8 @@ public class CoordinatorTests
     public void Claimant_stops_waiting_when_the_owner_is_suspected_or_the_timeout_expires(bool isSuspected)
     {
         var node = CreateNode(0);
-        node.OnAnnouncements(new AnnouncementBatch(2, [new Announcement(0, Make.Ballot(5, 2), Make.Version(5, 1))]));
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        node.TryHandle(new AnnouncementBatch(2, [new Announcement(0, Make.Ballot(5, 2), Make.Version(5, 1))]));
+        node.TryHandle(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         var claiming = node.Flush();
         Assert.Equal(2, Assert.Single(claiming.HandOvers).Member);
         Assert.Empty(claiming.ToGateway);
@@ -262,11 +262,11 @@ public class CoordinatorTests
     public void Claimant_does_not_claim_again_after_a_competing_claim()
     {
         var node = CreateNode(0);
-        node.OnAnnouncements(new AnnouncementBatch(2, [new Announcement(0, Make.Ballot(5, 2), Make.Version(5, 1))]));
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        node.TryHandle(new AnnouncementBatch(2, [new Announcement(0, Make.Ballot(5, 2), Make.Version(5, 1))]));
+        node.TryHandle(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         node.Flush();
 
-        node.OnHandOvers(new HandOverBatch(2, Make.Ballot(7, 2), HasReleased: true));
+        node.TryHandle(new HandOverBatch(2, Make.Ballot(7, 2), HasReleased: true));
 
         Assert.True(Assert.Single(node.Flush().HandOvers).Batch.Claim.IsNone);
         Assert.Equal(1, node.Proposer.OwnedShardCount);
@@ -275,13 +275,13 @@ public class CoordinatorTests
     [Theory, InlineData("suspected"), InlineData("installing")]
     public void Write_is_not_retried_while_its_owner_is_late_and_cannot_be_replaced(string state)
     {
-        var cluster = new InMemoryCluster();
+        var cluster = CreateCluster();
         foreach (var node in cluster.Nodes[1..])
             node.SetReachable([1, 2, 3]);
-        cluster.Run(1, Operation.Increment(1));
+        Run(cluster, 1, Operation.Increment(1));
         var owner = Array.FindIndex(cluster.Nodes, node => node.Proposer.OwnedShardCount > 0);
         var gateway = owner == 1 ? 2 : 1;
-        var call = cluster.Submit(gateway, Operation.Increment(1));
+        var call = Submit(cluster, gateway, Operation.Increment(1));
 
         if (state == "suspected")
         {
@@ -289,10 +289,9 @@ public class CoordinatorTests
         }
         else
         {
-            cluster.Nodes[gateway].SetInstallingMembers([owner]);
-            cluster.Nodes[gateway].SetReachable([gateway]);
+            cluster.Nodes[gateway].SetReachable([gateway], installing: [owner]);
         }
-        cluster.RunUntilIdle();
+        RunUntilIdle(cluster);
 
         Assert.Equal((2, false), (GatewayHarness.GetResult(call).Number, call.MayHaveRun));
     }
@@ -303,17 +302,17 @@ public class CoordinatorTests
         const int Writes = 120;
         for (var seed = 1; seed <= 100; seed++)
         {
-            var cluster = new InMemoryCluster(seed);
+            var cluster = CreateCluster(seed);
             for (var node = 1; node < 4; node++)
-                cluster.Run(node, Operation.Increment(1));
+                Run(cluster, node, Operation.Increment(1));
             List<PendingCall> calls = [];
             for (var i = 0; i < Writes; i++)
             {
-                calls.Add(cluster.Submit(1 + (i % 3), Operation.Increment(1)));
-                cluster.Deliver(count: 6);
+                calls.Add(Submit(cluster, 1 + (i % 3), Operation.Increment(1)));
+                cluster.RunEvents(count: 6);
             }
-            cluster.Crash(0);
-            cluster.RunUntilIdle();
+            cluster.FailMember(0);
+            RunUntilIdle(cluster);
 
             Assert.Equal(Enumerable.Range(4, Writes), calls.Select(call => (int)GatewayHarness.GetResult(call).Number).Order());
         }
@@ -322,40 +321,40 @@ public class CoordinatorTests
     [Theory, InlineData(false), InlineData(true)]
     public void Late_retry_on_a_hot_key_has_a_definite_result(bool isHandedOver)
     {
-        var cluster = new InMemoryCluster(1);
+        var cluster = CreateCluster(1);
         for (var round = 0; round < 2; round++)
         {
             for (var i = 0; i < 8; i++)
-                cluster.Submit(1, Operation.Increment(1));
-            cluster.RunUntilIdle();
+                Submit(cluster, 1, Operation.Increment(1));
+            RunUntilIdle(cluster);
         }
         var floor = cluster.Nodes[1].Gateway.GetFloor(0);
         for (var i = 0; i < 100; i++)
-            cluster.Run(1, Operation.Increment(1));
+            Run(cluster, 1, Operation.Increment(1));
         foreach (var node in cluster.Nodes)
             node.SetReachable([0, 1, 2, 3], demoted: isHandedOver ? [0] : []);
-        cluster.Run(1, Operation.Increment(1));
+        Run(cluster, 1, Operation.Increment(1));
         var owner = cluster.Nodes.Single(node => node.Proposer.OwnedShardCount > 0);
 
         var retry = Make.Request(1, Operation.Increment(1), floor.Ballot, attempt: 2, floor: floor);
         owner.Proposer.Submit(retry, LocalOrigin.Instance);
 
         Assert.Empty(owner.Proposer.Outbox.Replies);
-        Assert.Equal(118, cluster.Run(1, Operation.Increment(0)).Number);
+        Assert.Equal(118, Run(cluster, 1, Operation.Increment(0)).Number);
     }
 
     [Fact]
     public void Stopping_coordinator_completes_its_writes_and_then_announces_that_it_holds_no_ballot()
     {
-        var cluster = new InMemoryCluster();
-        cluster.Run(0, Operation.Increment(1));
-        var call = cluster.Submit(0, Operation.Increment(1));
+        var cluster = CreateCluster();
+        Run(cluster, 0, Operation.Increment(1));
+        var call = Submit(cluster, 0, Operation.Increment(1));
         Assert.Null(cluster.Nodes[0].TryStop());
-        cluster.RunUntilIdle();
+        RunUntilIdle(cluster);
 
         Assert.Equal(2, GatewayHarness.GetResult(call).Number);
         Assert.All(cluster.Nodes[0].TryStop()!.Announcements, announcement => Assert.True(announcement.Ballot.IsNone));
-        cluster.Nodes[0].OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
+        cluster.Nodes[0].TryHandle(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         Assert.Equal(ReplyStatus.NotReady, Assert.Single(cluster.Nodes[0].Flush().ToGateway).Batch.Replies[0].Status);
     }
 
@@ -422,7 +421,7 @@ public class CoordinatorTests
     public void Coordinator_treats_a_request_sender_as_inactive_after_one_idle_second()
     {
         var node = CreateNode(0);
-        node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("there"));
+        node.TryHandle(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("there"));
         node.OnTick(100_900);
         Assert.Single(node.GetRecentGateways());
         node.OnTick(101_100);
@@ -454,16 +453,16 @@ public class CoordinatorTests
     [InlineData(3)]
     public void Basic_operations_succeed_on_any_node(int nodeIndex)
     {
-        var cluster = new InMemoryCluster();
-        Assert.Equal(ResultKind.Done, cluster.Run(nodeIndex, Make.Put("1")).Kind);
-        Assert.Equal("1", Make.Text(cluster.Run(nodeIndex, Operation.Get).Value));
-        Assert.Equal(6, cluster.Run(nodeIndex, Operation.Increment(5)).Number);
-        Assert.Equal("6", Make.Text(cluster.Run(nodeIndex, Operation.Put(Make.Bytes("x"), true)).Value));
-        Assert.Equal(Outcome.NotANumber, cluster.Run(nodeIndex, Operation.Increment(1)).Outcome);
-        Assert.Equal(Outcome.NotMatched, cluster.Run(nodeIndex, Operation.CompareAndSet(Make.Bytes("y"), null)).Outcome);
-        Assert.Equal("x", Make.Text(cluster.Run(nodeIndex, Operation.Delete(returnsOld: true)).Value));
+        var cluster = CreateCluster();
+        Assert.Equal(ResultKind.Done, Run(cluster, nodeIndex, Make.Put("1")).Kind);
+        Assert.Equal("1", Make.Text(Run(cluster, nodeIndex, Operation.Get).Value));
+        Assert.Equal(6, Run(cluster, nodeIndex, Operation.Increment(5)).Number);
+        Assert.Equal("6", Make.Text(Run(cluster, nodeIndex, Operation.Put(Make.Bytes("x"), true)).Value));
+        Assert.Equal(Outcome.NotANumber, Run(cluster, nodeIndex, Operation.Increment(1)).Outcome);
+        Assert.Equal(Outcome.NotMatched, Run(cluster, nodeIndex, Operation.CompareAndSet(Make.Bytes("y"), null)).Outcome);
+        Assert.Equal("x", Make.Text(Run(cluster, nodeIndex, Operation.Delete(returnsOld: true)).Value));
         for (var i = 0; i < 4; i++)
-            Assert.Null(cluster.Run(i, Operation.Get).Value);
+            Assert.Null(Run(cluster, i, Operation.Get).Value);
     }
 
     // A shard owner must also announce chosen versions to the gateway on its own node. The gateway needs a recent version to
@@ -471,9 +470,9 @@ public class CoordinatorTests
     [Fact]
     public void Shard_owner_announces_chosen_versions_to_its_local_gateway()
     {
-        var cluster = new InMemoryCluster();
-        var call = cluster.Submit(1, Make.Put("a"));
-        cluster.Deliver(int.MaxValue);
+        var cluster = CreateCluster();
+        var call = Submit(cluster, 1, Make.Put("a"));
+        cluster.RunUntil(40);
         var written = GatewayHarness.GetResult(call).Version;
         Assert.False(written.IsNone);
         Assert.True(cluster.Nodes[0].Gateway.GetFloor(0) < written);
@@ -486,19 +485,19 @@ public class CoordinatorTests
     {
         for (var seed = 1; seed <= 200; seed++)
         {
-            var cluster = new InMemoryCluster(seed);
+            var cluster = CreateCluster(seed);
             var calls = Enumerable
                 .Range(0, 30)
-                .Select(i => cluster.Submit(i % 4, Operation.Increment(1), mustOwn: i % 3 == 0))
+                .Select(i => Submit(cluster, i % 4, Operation.Increment(1), mustOwn: i % 3 == 0))
                 .ToList();
-            cluster.RunUntilIdle();
+            RunUntilIdle(cluster);
             Assert.True(calls.TrueForAll(c => c.Task.IsCompleted), $"seed {seed}");
             var results = calls.ConvertAll(GatewayHarness.GetResult);
             var done = results.Count(r => r.Kind == ResultKind.Done);
             var unknown = results.Count(r => r.Kind == ResultKind.Unknown);
             var numbers = results.Where(r => r.Kind == ResultKind.Done).Select(r => r.Number).ToList();
             Assert.True(numbers.Distinct().Count() == numbers.Count, $"seed {seed}: two increments returned the same value");
-            var text = Make.Text(cluster.Run(0, Operation.Get).Value);
+            var text = Make.Text(Run(cluster, 0, Operation.Get).Value);
             var sum = int.Parse(text ?? "0", System.Globalization.CultureInfo.InvariantCulture);
             Assert.True(
                 sum >= done && sum <= done + unknown,
@@ -519,121 +518,28 @@ public class CoordinatorTests
 
     private static Coordinator CreateOwner()
     {
-        var cluster = new InMemoryCluster();
-        cluster.Run(0, Make.Put("first"));
+        var cluster = CreateCluster();
+        Run(cluster, 0, Make.Put("first"));
         return cluster.Nodes[0];
     }
 
     private static RequestBatch Batch(ulong serial, params Request[] requests) => new(55, serial, requests);
 
-    // Connects four coordinators and their replicas in memory. A nonzero seed randomizes the delivery order, but messages between
-    // the same two nodes stay in order.
-    private sealed class InMemoryCluster
+    private static VirtualTimeCluster CreateCluster(int seed = 0) =>
+        new(Limits, shards: 1) { Jitter = seed == 0 ? null : new Random(seed) };
+
+    private static PendingCall Submit(VirtualTimeCluster cluster, int node, Operation operation, bool mustOwn = false) =>
+        cluster.Submit(
+            node,
+            new PendingCall(Make.Key, operation, 60_000) { Mode = mustOwn ? RequestMode.MustOwn : RequestMode.Any }
+        );
+
+    private static void RunUntilIdle(VirtualTimeCluster cluster) => cluster.RunUntil(cluster.NowMs + 2000);
+
+    private static OperationResult Run(VirtualTimeCluster cluster, int node, Operation operation)
     {
-        private readonly ReplicaSet _replicas = new();
-        private readonly Coordinator[] _nodes;
-        private readonly Queue<Action>[] _channels = [.. Enumerable.Range(0, 16).Select(_ => new Queue<Action>())];
-        private readonly Random? _random;
-        private long _now = 100_000;
-        private int _crashed = -1;
-
-        public Coordinator[] Nodes => _nodes;
-
-        public InMemoryCluster(int seed = 0)
-        {
-            _random = seed == 0 ? null : new Random(seed);
-            _nodes = [.. Enumerable.Range(0, 4).Select(i => CreateNode(i))];
-        }
-
-        public OperationResult Run(int nodeIndex, Operation operation)
-        {
-            var call = Submit(nodeIndex, operation);
-            RunUntilIdle();
-            return GatewayHarness.GetResult(call);
-        }
-
-        public PendingCall Submit(int nodeIndex, Operation operation, bool mustOwn = false)
-        {
-            var call = new PendingCall(Make.Key, operation, 60_000);
-            if (mustOwn)
-                call.Mode = RequestMode.MustOwn;
-            _nodes[nodeIndex].Submit(call);
-            Flush(nodeIndex);
-            return call;
-        }
-
-        public void RunUntilIdle()
-        {
-            for (var idle = 0; idle < 40; idle++)
-            {
-                Deliver(int.MaxValue);
-                _now += 50;
-                for (var i = 0; i < 4; i++)
-                {
-                    _nodes[i].OnTick(_now);
-                    Announce(i);
-                    Flush(i);
-                }
-            }
-        }
-
-        public void Crash(int crashed)
-        {
-            _crashed = crashed;
-            foreach (var node in MemberSet.FirstN(4).Without(crashed))
-                _nodes[node].SetReachable(MemberSet.FirstN(4).Without(crashed));
-        }
-
-        public void Deliver(int count)
-        {
-            for (; count > 0 && Array.FindAll(_channels, channel => channel.Count > 0) is { Length: > 0 } ready; count--)
-                ready[_random?.Next(ready.Length) ?? 0].Dequeue()();
-        }
-
-        private void Announce(int from)
-        {
-            if (_nodes[from].TakeAnnouncements() is not { } batch)
-                return;
-            foreach (var to in MemberSet.FirstN(4).Without(from))
-                Send(from, to, () => _nodes[to].OnAnnouncements(batch));
-        }
-
-        private void Flush(int from)
-        {
-            var output = _nodes[from].Flush();
-            foreach (var (members, request) in output.ToReplicas)
-            {
-                for (var to = 0; to < 4; to++)
-                {
-                    if (members.Contains(to))
-                        SendToReplica(from, to, request);
-                }
-            }
-            foreach (var (to, batch) in output.ToCoordinator)
-                Send(from, to, () =>
-                    _nodes[to].OnRequests(batch, new ReplyTarget(from), new Requester(null, null, IsTrusted: true))
-                );
-            foreach (var (to, batch) in output.HandOvers)
-                Send(from, to, () => _nodes[to].OnHandOvers(batch));
-            foreach (var (gateway, batch) in output.ToGateway)
-                Send(from, gateway.GetAddress<int>(), () => _nodes[gateway.GetAddress<int>()].OnReplies(batch));
-            output.OnPaused?.Invoke();
-        }
-
-        private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>
-            {
-                var response = _replicas.Acceptors[to].Handle(request)!;
-                Send(to, from, () => _nodes[from].Proposer.OnResponse(response));
-            });
-
-        private void Send(int from, int to, Action action) =>
-            _channels[4 * from + to]
-                .Enqueue(() =>
-                {
-                    if (from == _crashed || to == _crashed)
-                        return;
-                    action();
-                    Flush(to);
-                });
+        var call = Submit(cluster, node, operation);
+        RunUntilIdle(cluster);
+        return GatewayHarness.GetResult(call);
     }
 }

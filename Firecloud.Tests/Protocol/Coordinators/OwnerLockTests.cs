@@ -292,9 +292,9 @@ public sealed class OwnerLockTests
             48 << 10
         );
         var node = new Coordinator(Make.Configuration(), 2, 102, limits, new Random(1)) { IsReady = true };
-        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5), Make.Version(5, 1))]));
+        node.TryHandle(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5), Make.Version(5, 1))]));
         Request[] requests = [.. new ulong[] { 1, 2 }.Select(n => Make.Request(n, Make.Put("v"), mode: RequestMode.Forward))];
-        node.OnRequests(
+        node.TryHandle(
             new RequestBatch(7, 1, requests),
             new ReplyTarget("client"),
             new Requester("client", "user", IsTrusted: true)
@@ -306,9 +306,9 @@ public sealed class OwnerLockTests
         Assert.Equal(Make.Id(2), Assert.Single(Assert.Single(output.ToCoordinator).Batch.Requests).Id);
         Receive(ReplyStatus.Done);
 
-        CoordinatorOutput Receive(ReplyStatus status)
+        List<CoordinatorMessage> Receive(ReplyStatus status)
         {
-            node.OnReplies(
+            node.TryHandle(
                 new ReplyBatch(
                     0,
                     [

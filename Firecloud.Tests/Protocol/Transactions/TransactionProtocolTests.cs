@@ -71,7 +71,7 @@ public sealed class TransactionProtocolTests
         scanner.WallMs++;
         _cluster.RunUntil(_cluster.NowMs + (2 * _context.LockTimeoutMs));
         var report = Assert.Single(scanner.TickAndRespond());
-        Array.ForEach(_cluster.Nodes, node => node.OnRefresh(report));
+        Array.ForEach(_cluster.Nodes, node => node.TryHandle(report));
         _cluster.RunUntil(_cluster.NowMs + 200);
 
         Assert.All(Keys.Select(key => _cluster.Stores[3].Get(key.Shard(Shards), key).Record), record =>

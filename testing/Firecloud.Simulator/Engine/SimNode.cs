@@ -16,6 +16,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     private static readonly object[] Addresses = [.. Enumerable.Range(0, Simulation.MaxEndpoints).Select(i => (object)i)];
     private static readonly string[] Hosts = [.. Addresses.Select(a => $"host {a}")];
 
+    private readonly SimHints? _hints = simulation.Options.DrawsHints ? new(simulation) : null;
     private SimReplica _replica = null!;
     private ConfigurationRecord? _joinConfiguration;
     private ClusterClock _clock = null!;
@@ -134,7 +135,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             Configuration,
             Slot,
             simulation.Random.NextUInt64(),
-            simulation.Limits,
+            _hints?.Apply(simulation.Limits) ?? simulation.Limits,
             simulation.Random,
             simulation.Rules
         )
@@ -326,34 +327,8 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             return;
         }
         Scheduler.BeforeInput();
-        switch (message)
-        {
-            case ReplicaResponse response:
-                Coordinator!.Proposer.OnResponse(response);
-                break;
-            case RequestBatch batch:
-                Coordinator!.OnRequests(batch, new ReplyTarget(Addresses[from]), RequesterOf(from));
-                break;
-            case ReplyBatch batch:
-                Coordinator!.OnReplies(batch);
-                break;
-            case RefreshRequest refresh:
-                Coordinator!.OnRefresh(refresh);
-                break;
-            case AnnouncementBatch batch:
-                Coordinator!.OnAnnouncements(batch);
-                break;
-            case HandOverBatch batch:
-                Coordinator!.OnHandOvers(batch);
-                break;
-            case PromisedBallots promises:
-                Coordinator!.OnPromises(promises.ByShard);
-                break;
-            default:
-                throw new InvalidOperationException(
-                    $"A simulated node cannot handle a message of type {message.GetType().Name}."
-                );
-        }
+        if (!Coordinator!.TryHandle(message, new ReplyTarget(Addresses[from]), RequesterOf(from)))
+            throw new InvalidOperationException($"A simulated node cannot handle a message of type {message.GetType().Name}.");
         Scheduler.AfterInput();
     }
 
@@ -440,10 +415,17 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         (View, Suspected) = (view, suspected);
         SampleClocks(view.With(Slot) & Configuration.Votes.AllMembers);
         Scheduler.BeforeInput();
-        if (simulation.Options.InjectsDemotions)
-            Coordinator!.SetReachable(view, demoted: suspected);
-        else
-            Coordinator!.SetReachable(view, suspected.Without(Slot));
+        var demoted = simulation.Options.InjectsDemotions ? suspected : [];
+        var next = new CoordinatorView(
+            view,
+            suspected.Without(Slot) - demoted,
+            demoted,
+            WarmingUp: [],
+            Installing: [],
+            FullDiskMembers,
+            Budgets
+        );
+        Coordinator!.SetView(_hints?.Draw(this, next) ?? next);
         _replica.SetView(ClockMs);
         Scheduler.AfterInput();
         Ranges?.OnViewChanged();
@@ -461,10 +443,11 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
 
     public void SetFullDiskMembers(MemberSet members)
     {
+        if (members.IsEmpty && FullDiskMembers.IsEmpty)
+            return;
         FullDiskMembers = members;
         Budgets = members.IsEmpty ? ReserveBudget.AllUnlimited : simulation.GetBudgets(this);
-        Coordinator!.SetDiskFullMembers(members, Budgets);
-        _replica.SetView(ClockMs);
+        SetView(View, Suspected);
     }
 
     public void Tick()
@@ -509,23 +492,20 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     {
         Scheduler.OnFlushStarted();
         var output = Coordinator!.Flush();
-        foreach (var (members, request) in output.ToReplicas)
+        foreach (var message in output)
         {
-            simulation.OnReplicaRequest(this, request);
-            var deltas = request.ToDeltas();
-            foreach (var member in members & MemberSet.FirstN(Configuration.Members.Count))
-                SendTo(member, request, Coordinator.Epoch, output.DeltaRecipients.Contains(member) ? deltas : null);
+            var request = message.Body as ReplicaRequest;
+            if (request is not null)
+                simulation.OnReplicaRequest(this, request);
+            var deltas = request?.ToDeltas();
+            foreach (var member in message.Members & MemberSet.FirstN(Configuration.Members.Count))
+                SendTo(member, message.Body, Coordinator.Epoch, message.DeltaRecipients.Contains(member) ? deltas : null);
+            if (message.To == Destination.Gateway)
+                simulation.Network.Send(id, message.Gateway.GetAddress<int>(), message.Body, Coordinator.Epoch);
         }
-        foreach (var (member, batch) in output.ToCoordinator)
-            SendTo(member, batch, Coordinator.Epoch);
-        foreach (var (member, batch) in output.HandOvers)
-            SendTo(member, batch, Coordinator.Epoch);
-        foreach (var (member, response) in output.RefreshResponses)
-            SendTo(member, response, Coordinator.Epoch);
-        foreach (var (gateway, batch) in output.ToGateway)
-            simulation.Network.Send(id, gateway.GetAddress<int>(), batch, Coordinator.Epoch);
         Links?.Flush(ClockMs);
-        output.OnPaused?.Invoke();
+        if (output is [.., { Body: Action action }])
+            action();
     }
 
     /// <summary>

@@ -38,6 +38,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
                 || Coordinator.Proposer.Context.Log is { IsIdle: false }
                 || !Coordinator.Proposer.Refreshes.IsIdle
                 || Coordinator.Proposer.Context.LockWaits.Overdue.Count > 0
+                || (simulation.Options.DrawsHints && Coordinator.HasBacklog)
                 || node.Links is { HasOutput: true }
             )
                 return true;
@@ -137,7 +138,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
             || !Coordinator.Proposer.Context.HandOvers.IsIdle
             || !Coordinator.Proposer.Context.LockWaits.IsIdle
             || Coordinator.Proposer.Context.Log is { IsIdle: false }
-            || (simulation.Options.HasSmallWindow && Coordinator.HasClientRequests)
+            || ((simulation.Options.HasSmallWindow || simulation.Options.DrawsHints) && Coordinator.HasClientRequests)
             || node.IsBusy;
         if (!busy && !_mayAnnounce)
             return;

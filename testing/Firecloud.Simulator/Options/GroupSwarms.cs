@@ -100,8 +100,17 @@ internal static class GroupSwarms
             }
         );
 
+    /// <summary>
+    /// Gets the swarm in which members appear to be warming up, installing an epoch, starved, or short of space for caches or pages.
+    /// </summary>
+    public static Swarm Hints { get; } = Create("hints", (options, r) =>
+        {
+            var focused = r.Pick(AllFaults, Fences, CommitLog, TreeSwarms.AllFaults).Focus(options, r);
+            return focused with { DrawsHints = focused.FaultFreeLatencyLimitMs == 0 };
+        });
+
     public static IReadOnlyList<Swarm> All { get; } =
-    [AllFaults, LongHistories, Healthy, Scripts, Watches, Fences, Moves, CommitLog];
+    [AllFaults, LongHistories, Healthy, Scripts, Watches, Fences, Moves, CommitLog, Hints];
 
     private static Swarm Create(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
         new(name, focus) { VariesVotes = false };

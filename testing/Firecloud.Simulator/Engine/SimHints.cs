@@ -1,0 +1,49 @@
+using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Simulator.Options;
+
+namespace Firecloud.Simulator.Engine;
+
+/// <summary>
+/// Draws the inputs of one node's coordinator that describe load and health. Safety must hold for any values, so they need not
+/// match the simulated cluster. They return to normal when the cluster heals.
+/// </summary>
+internal sealed class SimHints(Simulation simulation)
+{
+    private readonly SimRandom _random = simulation.Random;
+    private readonly Contention _contention = new();
+    private readonly LargeValueSizes _largeValues = new();
+
+    /// <summary>Adds a pacer to the limits, and makes the first key a cache entry.</summary>
+    public CoordinatorLimits Apply(CoordinatorLimits limits) =>
+        limits with
+        {
+            Gateway = limits.Gateway with { Pacer = new LargeRequestPacer(_contention), LargeValues = _largeValues },
+            Proposer = limits.Proposer with { Caches = new CacheKeys([simulation.Keys[0].Bytes], []) },
+        };
+
+    /// <summary>Passes new inputs to a node's coordinator, and returns the view with those that belong to it.</summary>
+    public CoordinatorView Draw(SimNode node, CoordinatorView view)
+    {
+        var coordinator = node.Coordinator!;
+        var members = node.Configuration.Votes.AllMembers;
+        coordinator.Gateway.TimeoutMultiplier = IsUnusual() ? 4 : 1;
+        coordinator.IsPageCollectorBehind = IsUnusual();
+        _largeValues.Set(
+            simulation.Keys[^1],
+            IsUnusual() ? LargeRequestPacer.MinBytes : 0,
+            _largeValues.Get(simulation.Keys[^1])
+        );
+        _contention.OnReport(IsUnusual() ? [ulong.MaxValue] : [], node.ClockMs);
+        var isCacheFull = IsUnusual();
+        foreach (var member in members)
+            coordinator.TryHandle(new CacheSpace(member, FreeBytes: 0, isCacheFull));
+        return view with { WarmingUp = DrawOtherMember(), Installing = DrawOtherMember() };
+
+        MemberSet DrawOtherMember() => IsUnusual() ? MemberSet.Of(_random.Pick<int>([.. members])).Without(node.Slot) : [];
+    }
+
+    private bool IsUnusual() => !simulation.IsHealed && _random.OneIn(4);
+}
