@@ -95,7 +95,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
                 : PageKeys.Contains(request.Key.Span)
                     ? DatabaseKeys.TrimPrefix(PageKeys.GetCollectionKey(request.Key.Span)).ToArray()
                 : GetKeyOrLockName(request.Key.Bytes)
-        ) ?? GetCommitDenial(request);
+        )
+        ?? GetCommitDenial(request)
+        ?? GetSnapshotDenial(request);
 
     /// <summary>Returns a denial reason if the caller may read none of the keys in an interval, and otherwise null.</summary>
     public string? GetDenial(KeyInterval interval, RangeScope scope) =>
@@ -138,6 +140,16 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         foreach (var key in commit.Writes.Select(write => write.Key).Concat(commit.Reads.Select(read => read.Key)))
         {
             if (GetDenial(AccessLevel.Write, GetKeyOrLockName(key.Bytes)) is { } denial)
+                return denial;
+        }
+        return null;
+    }
+
+    private string? GetSnapshotDenial(Request request)
+    {
+        foreach (var key in request.Operation.SnapshotKeys ?? [])
+        {
+            if (GetDenial(AccessLevel.Read, DatabaseKeys.ToName(key.Bytes)) is { } denial)
                 return denial;
         }
         return null;

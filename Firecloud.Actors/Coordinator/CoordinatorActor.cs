@@ -236,10 +236,16 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         if (admitted is null)
             return;
         if (admitted.Flow.IsUser)
-            _node.Recency?.OnRequest(admitted.Key, _lastActivityMs);
+            RecordUse(admitted.Key, admitted.Operation);
         var activity = _telemetry.Traces.OnSubmitting(admitted);
         _coordinator.Submit(admitted);
         _telemetry.Traces.OnSubmitted(admitted, activity);
+    }
+
+    private void RecordUse(Key key, Operation operation)
+    {
+        foreach (var used in operation.SnapshotKeys ?? new ReadOnlySpan<Key>(in key))
+            _node.Recency?.OnRequest(used, _lastActivityMs);
     }
 
     // Step 2: the gateway forwards requests to the owner of their shards.
@@ -262,10 +268,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             if (replies.Count > 0)
                 _replies.Send(gateway, new ReplyBatch(_node.Self, replies));
         }
-        if (_node.Recency is { } recency && !caller.IsMember)
+        if (_node.Recency is not null && !caller.IsMember)
         {
             foreach (var request in batch.Requests.Where(request => request.ValidationError is null))
-                recency.OnRequest(request.Key, _lastActivityMs);
+                RecordUse(request.Key, request.Operation);
         }
         _telemetry.Traces.StartOwnerActivities(batch);
         _coordinator.TryHandle(batch, new ReplyTarget(gateway), caller.Requester);

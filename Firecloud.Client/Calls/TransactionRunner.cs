@@ -125,6 +125,12 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             );
     }
 
+    /// <summary>Returns the <see cref="SnapshotRead"/> of several keys, or null if they must be read in another way.</summary>
+    public Operation? TryCreateSnapshotRead(Key[] keys) =>
+        keys.Length > 1 && connection.Store.Limits is not null && keys.All(key => Validate(key, mayWrite: false) is null)
+            ? SnapshotRead.TryCreate(keys, Context.MultiCellMap)
+            : null;
+
     private async Task RunAsync(
         Transaction transaction,
         Func<Transaction, ValueTask> evaluate,

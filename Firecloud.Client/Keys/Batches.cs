@@ -18,7 +18,18 @@ internal static class Batches
     )
     {
         ArgumentNullException.ThrowIfNull(keys);
-        var results = await RunAsync(store, keys.Select(k => (k, ClientOperations.Get)), cancellationToken).ConfigureAwait(false);
+        store.ThrowIfClosed();
+        var all = keys.Select(key => key.Copy()).ToArray();
+        var areValid = Array.TrueForAll(all, key => key.ValidationError is null);
+        if (areValid && store.Transactions.TryCreateSnapshotRead(Array.ConvertAll(all, key => new Key(key.Bytes))) is { } read)
+        {
+            var snapshot = await store.RunAsync(all[0], read, store.Timeout, cancellationToken).ConfigureAwait(false);
+            if (!SnapshotRead.IsDeclined(snapshot))
+                return ResultConverter.GetException(snapshot, cancellationToken) is { } failure
+                    ? throw failure
+                    : [.. all.Select((_, i) => ResultConverter.ToEntry(SnapshotRead.GetResult(snapshot, i)))];
+        }
+        var results = await RunAsync(store, all.Select(k => (k, ClientOperations.Get)), cancellationToken).ConfigureAwait(false);
         return results.ConvertAll(ResultConverter.ToEntry);
     }
 

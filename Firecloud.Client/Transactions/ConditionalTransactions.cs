@@ -58,11 +58,21 @@ internal static class ConditionalTransactions
         var succeeded = false;
         var entries = new List<Entry?>();
         using var call = new TransactionCall(store, cancellationToken);
-        await call.RunAsync([.. keys.Values], Evaluate, restrictions?.Filter, restrictions?.MayLock ?? true, needsSnapshot: false)
-            .ConfigureAwait(false);
+        var isPlainRead = restrictions is null && !mayWrite.ContainsValue(true);
+        if (isPlainRead && await call.TryReadAsync([.. keys.Values]).ConfigureAwait(false))
+            await Evaluate(transaction: null).ConfigureAwait(false);
+        else
+            await call.RunAsync(
+                    [.. keys.Values],
+                    Evaluate,
+                    restrictions?.Filter,
+                    restrictions?.MayLock ?? true,
+                    needsSnapshot: false
+                )
+                .ConfigureAwait(false);
         return new TxnResult(succeeded, entries);
 
-        ValueTask Evaluate(Transaction transaction)
+        ValueTask Evaluate(Transaction? transaction)
         {
             succeeded = txn.Conditions.All(condition => condition.Holds(keys[condition.Key].Read));
             entries = [];
@@ -73,7 +83,7 @@ internal static class ConditionalTransactions
                 var before = GetEntry(key, maxValueBytes);
                 if (key.Run(step.Operation, maxValueBytes) is { Outcome: Outcome.NotANumber or Outcome.TooLarge } failed)
                 {
-                    transaction.Abort(failed);
+                    transaction!.Abort(failed);
                     break;
                 }
                 entries.Add(step.Operation.IsGet || step.Operation.DeletesKey ? before : GetEntry(key, maxValueBytes));

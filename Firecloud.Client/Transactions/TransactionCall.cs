@@ -32,11 +32,21 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
     private TimeSpan Remaining => store.Timeout - Stopwatch.GetElapsedTime(_startedAt);
 
     /// <summary>Reads a key with an ordinary get, and throws if that fails.</summary>
-    public async Task<OperationResult> ReadAsync(Key key)
+    public async Task<OperationResult> ReadAsync(Key key) =>
+        ThrowIfFailed(await SendAsync(key, ClientOperations.Get).ConfigureAwait(false));
+
+    /// <summary>Reads keys with one snapshot read, and throws if that fails. Returns false if they need a transaction.</summary>
+    public async Task<bool> TryReadAsync(TransactionKey[] keys)
     {
-        var read = new Phase([(key, ClientOperations.Get)], (long)RequireTime().TotalMilliseconds);
-        await store.Transactions.RunAsync([read], store.Flow, cancellationToken).ConfigureAwait(false);
-        return ThrowIfFailed(read.Results[0]);
+        if (store.Transactions.TryCreateSnapshotRead(Array.ConvertAll(keys, key => key.Key)) is not { } read)
+            return false;
+        var snapshot = await SendAsync(keys[0].Key, read).ConfigureAwait(false);
+        if (SnapshotRead.IsDeclined(snapshot))
+            return false;
+        ThrowIfFailed(snapshot);
+        for (var i = 0; i < keys.Length; i++)
+            keys[i].Reset(SnapshotRead.GetResult(snapshot, i));
+        return true;
     }
 
     /// <summary>Runs a transaction in the remaining time, and throws if it fails.</summary>
@@ -89,6 +99,13 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
         ClientTelemetry.Record(Name, _activity, duration, failure?.ErrorType);
         if (store.IsOpen)
             store.Transactions.Report(CompletedRequest.From(_kind, failure?.Result ?? new(ResultKind.Done), duration));
+    }
+
+    private async Task<OperationResult> SendAsync(Key key, Operation read)
+    {
+        var phase = new Phase([(key, read)], (long)RequireTime().TotalMilliseconds);
+        await store.Transactions.RunAsync([phase], store.Flow, cancellationToken).ConfigureAwait(false);
+        return phase.Results[0];
     }
 
     private TimeSpan RequireTime()

@@ -64,7 +64,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         {
             ThinkTime = TimeSpan.FromMilliseconds(5),
         };
-        Func<Task>[] steps = [TransferAsync, TransferAsync, LockAsync, LockAsync, AppendAsync];
+        Func<Task>[] steps = [TransferAsync, TransferAsync, LockAsync, LockAsync, AppendAsync, ReadInPipelineAsync];
         var completed = new int[steps.Length];
         Task[] workers = [.. Enumerable.Range(0, steps.Length).Select(i => Task.Run(() => RepeatAsync(i)))];
 
@@ -202,6 +202,18 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         var entries = await Client.SnapshotAsync(Enumerable.Range(0, Accounts).Select(i => $"account{i}").Append("transfers"));
         Assert.Equal(0, entries.Take(Accounts).Sum(ToNumber));
         Assert.True(ToNumber(entries[Accounts]) >= acknowledged, "An acknowledged transfer was lost.");
+    }
+
+    private async Task ReadInPipelineAsync()
+    {
+        var acknowledged = Volatile.Read(ref _transfers);
+        await using var redis = await RespClient.ConnectAsync("127.0.0.1", _respPorts[Random.Shared.Next(_respPorts.Length)]);
+        string[] balances = ["MGET", .. Enumerable.Range(0, Accounts).Select(i => $"account{i}")];
+        var responses = await redis.PipelineAsync([balances, ["GET", "transfers"]], CancellationToken.None);
+        if (responses.Any(response => response.IsError))
+            throw new IOException(string.Join(", ", responses));
+        Assert.Equal(0, responses[0].Items.Sum(balance => balance.IsNull ? 0 : balance.Number));
+        Assert.True(acknowledged == 0 || responses[1].Number >= acknowledged, "A pipeline has read a stale value.");
     }
 
     private async Task LockAsync()

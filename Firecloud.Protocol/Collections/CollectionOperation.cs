@@ -70,6 +70,10 @@ internal sealed record CollectionOperation : Operation
     /// </summary>
     public static bool NeedsGroup(Operation operation) => operation is CollectionOperation { IsRead: false } or { IsPop: true };
 
+    /// <summary>Returns true if the result from an owner shows that an operation must be repeated in a transaction.</summary>
+    public static bool NeedsTree(Operation operation, in OperationResult result) =>
+        result.Outcome == Outcome.NeedsTree || (operation is CollectionOperation && ValueKinds.IsTree(result.ValueKind));
+
     /// <summary>Returns true if the key is absent or has the required type.</summary>
     public bool Accepts(in OperationResult state) =>
         state.Value is null || (Type is null ? state.ValueKind != ValueKind.String : ValueKinds.ToType(state.ValueKind) == Type);

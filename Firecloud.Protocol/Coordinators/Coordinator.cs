@@ -101,6 +101,7 @@ internal sealed class Coordinator
         _clientRequests = new ClientRequestQueue(limits.Gateway, Start, r => _admission.RefuseAsBusy(r));
         _resolver = new LockResolver(Gateway, _context.TransactionCounters, _rules);
         _context.Router = Gateway.Router;
+        _context.LargeValues = limits.Gateway.LargeValues;
         _pulls = new PullTable(Gateway, limits.Gateway.MaxPending);
         _gateways = new GatewayTable(limits.MaxGateways);
         _forwardedRequests = new ForwardedRequests(
@@ -498,6 +499,8 @@ internal sealed class Coordinator
             {
                 if (origin is RemoteRequest remote)
                     ReplyOrForward(remote, reply);
+                else if (origin is SnapshotAttempt snapshot)
+                    Proposer.Resume(snapshot, reply);
                 else
                     Gateway.OnReply(_self, reply);
             }

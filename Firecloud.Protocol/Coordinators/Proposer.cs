@@ -112,6 +112,18 @@ internal sealed class Proposer
             owner.Submit(request, origin);
     }
 
+    /// <summary>Passes a reply to the snapshot read that waits for it, which may have started in an earlier epoch.</summary>
+    public void Resume(SnapshotAttempt snapshot, Reply reply)
+    {
+        if (snapshot.OnReply(reply) is not var (request, origin, _))
+            return;
+        // A takeover needs a new request, because the admission limits how often a client may cause one.
+        if (Context.Log.Owner.IsOwner)
+            Submit(request, origin);
+        else
+            Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.Redirect));
+    }
+
     /// <summary>Returns true if this cell's role for the key's shard allows it to execute the request.</summary>
     public bool IsForThisCell(Request request)
     {
@@ -184,7 +196,7 @@ internal sealed class Proposer
     /// <summary>Adds all pending messages to the outbox. Call this method after each batch of incoming messages.</summary>
     public void Flush()
     {
-        Calls.Flush();
+        Context.DeferredReplies.Flush();
         Calls.HedgedReads.HedgeOverdue(Context.NowMs);
         Context.Cache.Evict();
     }
@@ -355,7 +367,7 @@ internal sealed class Proposer
                 accept.Owner!.OnAccepted(accept);
                 break;
             case ConfirmCall confirm:
-                confirm.Owner!.OnConfirmed(confirm);
+                Context.DeferredReplies.OnConfirmed(confirm);
                 break;
             case RecordCall { Owner: { } owner } prepare:
                 owner.Loader.OnPrepared(prepare);

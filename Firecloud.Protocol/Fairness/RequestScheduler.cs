@@ -191,7 +191,11 @@ internal sealed class RequestScheduler<T>(
     {
         var operation = request.Operation;
         var bytes = operation.SizeInBytes + request.Key.Length;
-        if (!operation.IsBlind)
+        if (operation.SnapshotKeys is { } keys)
+        {
+            bytes += largeValues is null ? 0 : Math.Min(keys.Sum(key => (long)largeValues.Get(key)), SnapshotRead.MaxBytes);
+        }
+        else if (!operation.IsBlind)
         {
             var storedBytes = largeValues?.Get(request.Key) ?? 0;
             var extendedBytes = Math.Max(

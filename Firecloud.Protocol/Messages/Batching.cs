@@ -24,10 +24,10 @@ internal static class Batching
             : [response];
 
     public static IReadOnlyList<Request>[] Split(IReadOnlyList<Request> requests, int maxBytes) =>
-        Split(requests, maxBytes, r => r.Key.Length + (r.Operation.Value?.Length ?? 0) + (r.Operation.Expected?.Length ?? 0));
+        Split(requests, maxBytes, r => r.Key.Length + r.Operation.PayloadBytes);
 
     public static IReadOnlyList<Reply>[] Split(IReadOnlyList<Reply> replies, int maxBytes) =>
-        Split(replies, maxBytes, r => r.Value?.Length ?? 0);
+        Split(replies, maxBytes, r => r.Value?.Length ?? r.Records?.Sum(record => SizeOf(default, record)) ?? 0);
 
     /// <summary>
     /// Merges consecutive responses to the same coordinator into one response. Responses stay separate if the coordinator

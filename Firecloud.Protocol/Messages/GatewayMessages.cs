@@ -53,6 +53,9 @@ internal sealed record Request(
     /// </summary>
     public bool IsDenied { get; init; }
 
+    /// <summary>Gets how often a snapshot read has waited at this owner. This property is not serialized.</summary>
+    public int SnapshotWaits { get; init; }
+
     /// <summary>Returns the commit that the request writes to a commit slot, or null. The result is cached.</summary>
     public CommitRecord? DecodeCommit() =>
         _commit ??= TransactionKeys.IsSlot(Key.Span) ? CommitRecord.Decode(Operation.Value) : null;
@@ -207,6 +210,9 @@ internal sealed record Reply
     /// <summary>Gets the value that a completed operation returns, or null if there is none.</summary>
     public byte[]? Value { get; init; }
 
+    /// <inheritdoc cref="OperationResult.Records"/>
+    public Record[]? Records { get; init; }
+
     /// <summary>Gets the data type of <see cref="Value"/>.</summary>
     public ValueKind ValueKind { get; init; }
 
@@ -284,6 +290,7 @@ internal sealed record Reply
         {
             Outcome = Outcome,
             Value = Value,
+            Records = Records,
             ValueKind = ValueKind,
             ValueKnown = ValueKnown,
             Version = ReportsDeletion ? RecordVersion.None : VisibleVersion,

@@ -12,6 +12,24 @@ internal class ReadRules
     public virtual bool IsChosen(Record record, RecordVersion chosenUpTo) => record.Version <= chosenUpTo;
 
     /// <summary>
+    /// Returns the record of a key that a snapshot read may use now, or null if it must wait. Another reader may already have
+    /// seen a write or a commit that has been sent. Mutation tests cover this rule with the mutants SnapshotOfUndecidedWrite and
+    /// SnapshotIgnoresCommit.
+    /// </summary>
+    public virtual Record? FindVisible(Record latest, Record? beforeUnsentWrites, bool isCommitting, RecordVersion decidedUpTo)
+    {
+        var lastSent = beforeUnsentWrites ?? (isCommitting ? null : latest);
+        return lastSent is not null && IsChosen(lastSent, decidedUpTo) ? lastSent : null;
+    }
+
+    /// <summary>
+    /// Returns true if a snapshot read may include a key. Another cell may write a shard that does not use this cell's log, and
+    /// the holder of a replicated lock may have committed. Mutation tests cover this rule with the mutants SnapshotOfMovedShard
+    /// and SnapshotOfLockedKey.
+    /// </summary>
+    public virtual bool AllowsSnapshot(bool logsCommits, Record? visible) => logsCommits && visible?.Lock is null;
+
+    /// <summary>
     /// Returns true if a Read response includes the value. A large value that was omitted from the response must not be reported
     /// as absent. Mutation tests cover this rule with the mutant TreatWithheldValueAsAbsent.
     /// </summary>

@@ -13,6 +13,7 @@ internal static class GatewayCodec
     private const byte HasExpired = 16;
 
     // The flags in a reply's outcome byte that mark its optional fields.
+    private const byte HasRecords = 8;
     private const byte WasSpeculative = 16;
     private const byte HasClockUncertainty = 32;
     private const byte HasDelay = 64;
@@ -166,7 +167,7 @@ internal static class GatewayCodec
         var mode = reader.ReadByte();
         var isInRange = reader.TryReadBallot(out var firstAttemptBallot) & reader.TryReadVersion(out var floor);
         var key = reader.ReadKey();
-        var operation = ReadOperation(ref reader, out var validationError);
+        var operation = ReadOperation(ref reader, key, out var validationError);
         validationError ??= isInRange
             ? null
             : "The request contains a ballot or a minimum version that is out of range for this cluster.";
@@ -207,7 +208,7 @@ internal static class GatewayCodec
                 | (operation.IsRestore ? IsForLostCell : 0)
             )
         );
-        writer.WriteOptionalBytes(operation.Value);
+        writer.WriteOptionalBytes(operation.SnapshotKeys is { } keys ? SnapshotReadCodec.EncodeKeys(keys) : operation.Value);
         switch (operation.Kind)
         {
             case OperationKind.Put:
@@ -301,7 +302,7 @@ internal static class GatewayCodec
         return version;
     }
 
-    private static Operation ReadOperation(ref ByteReader reader, out string? validationError)
+    private static Operation ReadOperation(ref ByteReader reader, Key key, out string? validationError)
     {
         var kinds = reader.ReadByte();
         var kind = (OperationKind)(kinds & ~ValueKindBits.Mask);
@@ -315,6 +316,11 @@ internal static class GatewayCodec
         validationError = null;
         var operation =
             kind == OperationKind.Update ? ReadUpdate(ref reader, flags, value, out validationError)
+            : kind == OperationKind.Get && value is not null
+                ? Operation.Get with
+                {
+                    SnapshotKeys = SnapshotReadCodec.DecodeKeys(key, value),
+                }
             : kind == OperationKind.Pull ? Operation.Pull(reader.ReadEpoch())
             : kind is >= OperationKind.Lock and <= OperationKind.Finish
                 ? TransactionCodec.Read(ref reader, kind, (flags & IsSpeculative) != 0, value, out validationError)
@@ -384,6 +390,7 @@ internal static class GatewayCodec
         var optional =
             (reply.AssignedVersion.IsNone ? 0 : HasReadVersion)
             | (reply.DelayMs == 0 ? 0 : HasDelay)
+            | (reply.Records is null ? 0 : HasRecords)
             | (reply.IsSpeculative ? WasSpeculative : 0)
             | (reply.ClockUncertaintyMs == 0 ? 0 : HasClockUncertainty);
         writer.WriteByte((byte)((byte)reply.Outcome | optional));
@@ -408,20 +415,22 @@ internal static class GatewayCodec
         writer.WriteSigned(reply.Number);
         if (reply.ExpiresAt != 0)
             writer.WriteExpiry(reply.ExpiresAt, reply.LeaseMs);
+        if (reply.Records is not null)
+            SnapshotReadCodec.Write(writer, reply.Records);
     }
 
-    private static (Outcome Outcome, RecordVersion ReadVersion, int DelayMs, long UncertaintyMs, bool IsSpeculative) ReadOutcome(
+    private static (Outcome Outcome, RecordVersion ReadVersion, int DelayMs, long UncertaintyMs, byte Bits) ReadOutcome(
         ref ByteReader reader
     )
     {
         var bits = reader.ReadByte();
-        var outcome = (Outcome)(bits & ~(HasReadVersion | HasDelay | HasClockUncertainty | WasSpeculative));
+        var outcome = (Outcome)(bits & ~(HasReadVersion | HasDelay | HasClockUncertainty | WasSpeculative | HasRecords));
         if (outcome is < Outcome.Applied or > Outcome.NeedsTree)
             throw new MalformedBytesException($"A reply has the unknown outcome {(byte)outcome}.");
         var readVersion = (bits & HasReadVersion) != 0 ? reader.ReadVersion() : RecordVersion.None;
         var delayMs = (bits & HasDelay) != 0 ? (int)Math.Min(reader.ReadVarint(), Reply.MaxDelayMs) : 0;
         var uncertaintyMs = (bits & HasClockUncertainty) != 0 ? reader.ReadSigned() : 0;
-        return (outcome, readVersion, delayMs, uncertaintyMs, (bits & WasSpeculative) != 0);
+        return (outcome, readVersion, delayMs, uncertaintyMs, bits);
     }
 
     private static Reply ReadReply(ref ByteReader reader)
@@ -433,7 +442,7 @@ internal static class GatewayCodec
         var ballot = reader.ReadBallot();
         var chosen = reader.ReadVersion();
         var isDone = status == ReplyStatus.Done;
-        var (outcome, readVersion, delayMs, uncertaintyMs, isSpeculative) = isDone ? ReadOutcome(ref reader) : default;
+        var (outcome, readVersion, delayMs, uncertaintyMs, bits) = isDone ? ReadOutcome(ref reader) : default;
         var flags = isDone ? reader.ReadByte() : 0;
         var valueKind = ValueKindBits.ReadAfterFlags(ref reader, flags);
         var leaseMs = 0L;
@@ -454,7 +463,7 @@ internal static class GatewayCodec
                 : "",
             Outcome = outcome,
             DelayMs = delayMs,
-            IsSpeculative = isSpeculative,
+            IsSpeculative = (bits & WasSpeculative) != 0,
             ClockUncertaintyMs = uncertaintyMs,
             ValueKnown = (flags & ValueKnown) != 0,
             IsOutcomeRecorded = (flags & IsOutcomeRecorded) != 0,
@@ -465,6 +474,7 @@ internal static class GatewayCodec
             ExpiresAt = (flags & HasExpiry) != 0 ? reader.ReadExpiry(out leaseMs) : 0,
             LeaseMs = leaseMs,
             HasExpired = (flags & HasExpired) != 0,
+            Records = (bits & HasRecords) != 0 ? SnapshotReadCodec.ReadRecords(ref reader) : null,
         };
     }
 }

@@ -1,6 +1,7 @@
 // An in-memory test harness for proposers and their replicas. The test controls when each message is delivered.
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Coordinators.Origins;
+using Firecloud.Protocol.Coordinators.Shards;
 using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -164,15 +165,18 @@ internal class OwnerHarness
         // The harness sends every read to all members, instead of trying a minimal quorum first.
         ReplicaItem[] sent = [.. writes, .. Proposer.Context.Calls.HedgedReads.TakeBatch(Proposer.Context.NowMs, []).Items];
         outbox.ToAll.Clear();
+        outbox.OnWritesSent();
         for (var member = 0; member < _pendingItems.Length; member++)
         {
             _pendingItems[member].AddRange(sent);
             _pendingItems[member].AddRange(outbox.ToMember[member]);
             outbox.ToMember[member].Clear();
         }
-        Replies.AddRange(outbox.Replies.Select(r => r.Reply));
+        var waits = outbox.Replies.FindAll(r => r.Origin is SnapshotAttempt);
+        Replies.AddRange(outbox.Replies.Where(r => r.Origin is not SnapshotAttempt).Select(r => r.Reply));
         outbox.Replies.Clear();
-        return sent;
+        waits.ForEach(wait => Proposer.Resume((SnapshotAttempt)wait.Origin, wait.Reply));
+        return waits.Count == 0 ? sent : [.. sent, .. Flush()];
     }
 
     public IReadOnlyList<ReplicaItem> PendingFor(int member) => _pendingItems[member];

@@ -43,6 +43,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
             key => App.GetAndDeleteAsync(key),
             key => App.HashSetAsync(key, "field", "v"),
             key => App.HashGetAllAsync(key),
+            key => App.GetManyAsync(["app:own", key]),
             async key => await (await App.LockAsync(key)).DisposeAsync(),
             key => App.GetPageAsync(KeyRange.Prefix(key), 10),
             key => App.WatchAsync(key).FirstAsync().AsTask(),
@@ -55,6 +56,18 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
             await AssertDeniedAsync(() => operation("private"), "private is outside the key prefixes of user app");
         }
         Assert.Equal("v"u8.ToArray(), (await fixture.Cluster.GetAsync(1, "private")).Value);
+    }
+
+    [Fact]
+    public async Task Node_checks_every_key_of_a_snapshot_read()
+    {
+        Assert.Equal(RefusalCode.PermissionDenied, await ReadAsync(App, new Key("private")));
+        Assert.Equal(RefusalCode.BadRequest, await ReadAsync(fixture.Reader, LogSlots.Keys[0]));
+
+        static async Task<RefusalCode> ReadAsync(FirecloudClient client, Key second) =>
+            (
+                await client.RunAsync("app:own", SnapshotRead.TryCreate([new Key("app:own"), second], map: null)!, null, default)
+            ).Reason;
     }
 
     [Fact]

@@ -35,6 +35,31 @@ internal static class GoldenTransactionMessages
             ("peek", Batch(TransactionStep.CreatePeek(4)), $"{Requests} 09 02 00 08"),
             ("peek: speculative", Batch(TransactionStep.CreatePeek(4, isSpeculative: true)), $"{Requests} 09 06 00 08"),
             ("commit", Batch(TransactionStep.CreateCommit(version, [0xAA])), $"{Requests} 0D 00 02AA {Version}"),
+            ("snapshot read", Batch(SnapshotRead.TryCreate([key, new Key("a")], map: null)!), $"{Requests} 01 00 04 01 0161"),
+            (
+                "reply: snapshot read",
+                new ReplyBatch(
+                    2,
+                    [
+                        reply with
+                        {
+                            Outcome = Outcome.Applied,
+                            Records =
+                            [
+                                Record.None,
+                                new()
+                                {
+                                    Version = version,
+                                    Value = [0xAA],
+                                    ExpiresAt = 9,
+                                    LeaseMs = 5,
+                                },
+                            ],
+                        },
+                    ]
+                ),
+                $"{Replies} 01 070000000000000009 01 00 00 00 09 00 00 00 02 00000000 {Version} 02AA 00 1105"
+            ),
             ("check", Batch(TransactionStep.CreateCheck(version)), $"{Requests} 0A 00 00 {Version}"),
             ("finish: unlock", Batch(TransactionStep.CreateFinish(id, null)), $"{Requests} 0B 00 00 {Id} 00 00"),
             ("finish: write a lease", Batch(TransactionStep.CreateFinish(id, write)), $"{Requests} 0B 00 02AA {Id} 01 1105"),

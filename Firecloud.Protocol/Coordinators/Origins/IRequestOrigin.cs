@@ -1,9 +1,6 @@
 namespace Firecloud.Protocol.Coordinators.Origins;
 
-/// <summary>
-/// The source of a request, which determines where the coordinator sends the reply. An origin is a <see cref="LocalOrigin"/> or a
-/// <see cref="RemoteRequest"/>.
-/// </summary>
+/// <summary>The source of a request, which determines where the coordinator sends the reply.</summary>
 internal interface IRequestOrigin;
 
 /// <summary>The origin of the requests that come from the coordinator's own gateway.</summary>

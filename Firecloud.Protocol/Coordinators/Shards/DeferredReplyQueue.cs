@@ -4,12 +4,12 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Coordinators.Shards;
 
 /// <summary>
-/// Holds a shard's replies to requests that write nothing, such as gets. A reply is sent once the version that it returns is
-/// chosen and a quorum has confirmed the owner's ballot. The confirmation must have been requested after the request arrived.
+/// Holds the replies to requests that write nothing, such as gets. A reply is sent once the version that it returns is
+/// chosen and a quorum has confirmed the log ballot. The confirmation must have been requested after the request arrived.
 /// </summary>
-internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner owner)
+internal sealed class DeferredReplyQueue(ProposerContext context)
 {
-    private ConfirmCall? _unsentConfirm;
+    private readonly List<DeferredReply> _unconfirmed = [];
 
     /// <summary>Queues a reply and sends it as soon as it is safe to do so.</summary>
     /// <param name="state">The state of the key. The reply is based on the latest record in this state.</param>
@@ -18,37 +18,35 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
     /// <param name="confirmed">
     /// True if a quorum has already confirmed the owner's ballot, in a call that was sent after the request arrived.
     /// </param>
-    public void Add(KeyState state, PendingOperation pendingOperation, Reply reply, bool confirmed)
+    public void Add(KeyState state, PendingOperation pendingOperation, Reply reply, bool confirmed) =>
+        Add(state, state.Latest!, pendingOperation, reply, confirmed || pendingOperation.Origin is SnapshotAttempt);
+
+    /// <summary>Queues a reply that waits for the given record instead of the key's latest one.</summary>
+    public void Add(KeyState state, Record record, PendingOperation pendingOperation, Reply reply, bool confirmed)
     {
-        var deferred = new DeferredReply(pendingOperation, state, state.Latest!, reply) { IsConfirmed = confirmed };
+        var deferred = new DeferredReply(pendingOperation, state, record, reply) { IsConfirmed = confirmed };
         state.DeferredReplies.Add(deferred);
         if (confirmed)
-        {
             SendReady(state);
-            return;
-        }
-        _unsentConfirm ??= context.Calls.ConfirmAtFlush(owner, this);
-        _unsentConfirm.DeferredReplies.Add(deferred);
+        else
+            _unconfirmed.Add(deferred);
     }
 
-    /// <summary>
-    /// Returns the unsent call that will confirm the owner's ballot with a quorum, and closes the call to further reads. Later
-    /// reads need a new call, because a confirmation is valid only for reads that arrived before it was sent.
-    /// </summary>
-    public ConfirmCall? SealConfirm()
+    /// <summary>Starts one Confirm for the replies of all shards that were queued since the last call.</summary>
+    public void Flush()
     {
-        var call = _unsentConfirm;
-        _unsentConfirm = null;
-        return call;
+        if (_unconfirmed.Count > 0 && context.Log.Owner.IsOwner)
+            context.Calls.StartConfirm(context.Log.Owner).DeferredReplies = [.. _unconfirmed];
+        _unconfirmed.Clear();
     }
 
     public void OnConfirmed(ConfirmCall call)
     {
         call.IsDone = true;
-        for (var i = 0; i < call.DeferredReplies.Count; i++)
-            call.DeferredReplies[i].IsConfirmed = true;
-        for (var i = 0; i < call.DeferredReplies.Count; i++)
-            SendReady(call.DeferredReplies[i].State);
+        foreach (var deferred in call.DeferredReplies)
+            deferred.IsConfirmed = true;
+        foreach (var deferred in call.DeferredReplies)
+            SendReady(deferred.State);
     }
 
     /// <summary>
@@ -72,9 +70,6 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
         }
         state.DeferredReplies.Truncate(remaining);
     }
-
-    /// <summary>Discards the unsent request to confirm the ballot. Called when this node loses ownership of the shard.</summary>
-    public void Clear() => _unsentConfirm = null;
 }
 
 /// <summary>

@@ -32,6 +32,9 @@ internal sealed class KeyState(Key key, KeyCache cache)
         }
     }
 
+    /// <summary>Gets or sets the record that precedes the writes and the commit in the outbox, or null if it is unknown.</summary>
+    public Record? BeforeUnsentWrites { get; set; }
+
     /// <summary>Gets the latest value as the next write's delta base, which is empty if the value is absent or unknown.</summary>
     public DeltaBase DeltaBase => Latest is { Value: { } value } ? new(Key, Latest.Version, value) : default;
 
@@ -136,6 +139,8 @@ internal sealed class KeyState(Key key, KeyCache cache)
 
     /// <summary>Gets a value indicating whether a write is in flight or a tombstone is awaiting its purge.</summary>
     public bool HasUnfinishedWrites => InFlight.Count > 0 || LastAccept is { Record.IsTombstone: true };
+
+    public void CountAccess() => AccessCount = Math.Min(AccessCount + 1, 2);
 
     /// <summary>Adds an executed retry to <see cref="History"/>, and discards the history if it is full.</summary>
     public void AddToHistory(DedupEntry retry)

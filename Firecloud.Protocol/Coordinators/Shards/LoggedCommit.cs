@@ -146,6 +146,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
         var record = state.Latest!.Apply(version, request.Id, decision);
         var write = new LoggedWrite(owner, state.Key, record) { DeltaBase = state.DeltaBase };
         Invariant.That(owner.IsOpen && !state.IsCommitting);
+        context.Outbox.BeforeWrite(state);
         state.IsCommitting = true;
         Writes.Add(write);
         _held.Add(new HeldKey(owner, state, write, request));

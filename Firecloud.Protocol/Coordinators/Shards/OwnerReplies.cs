@@ -28,6 +28,15 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             ? FromCurrentRecord(request, record, Outcome.Applied)
             : WithReadVersion(request, record, owner.NextVersion(), context.LatestWallMs);
 
+    /// <summary>Creates the reply for a snapshot read. Without records, it declines the read.</summary>
+    public Reply ForSnapshot(Request request, Record[]? records) =>
+        WithoutValue(request, owner.NewestChosen) with
+        {
+            Records = records,
+            OwnerWallMs = context.LatestWallMs,
+            ClockUncertaintyMs = context.ClockUncertaintyMs,
+        };
+
     /// <summary>Creates a reply that carries only an outcome and no value, for an operation within a transaction.</summary>
     public Reply WithoutValue(Request request, RecordVersion chosen, Outcome outcome = Outcome.Applied) =>
         CreateDoneReply(request, chosen, outcome, isOutcomeRecorded: false, default, default, valueKnown: false, 0, default);
@@ -45,6 +54,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
         state.LockQueue?.Executor.Abandon(state.LockQueue, unsentStatus);
         foreach (var unsent in state.Waiting.Concat(state.DeferredReplies.ToArray().Select(a => a.PendingOperation)))
             context.Outbox.Reply(unsent.Origin, NotExecuted(unsent.Request, unsentStatus));
+        state.DeferredReplies.Truncate(0); // The Confirm of the log ballot can outlive the ballot of this shard.
         foreach (var call in state.InFlight.ToArray())
         {
             if (call.PendingOperation is not { } sent)

@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Coordinators.Throttling;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -42,6 +43,7 @@ internal sealed class ProposerContext
         WallMs = previous?.WallMs ?? 0;
         ClockUncertaintyMs = previous?.ClockUncertaintyMs ?? 0;
         Router = previous?.Router;
+        LargeValues = previous?.LargeValues;
         ThrottledWrites = previous?.ThrottledWrites ?? 0;
         Leases = previous?.Leases ?? new LeaseClock();
         // Release the expiration throttle slowly, because a higher write rate causes more expirations only one TTL later.
@@ -58,6 +60,7 @@ internal sealed class ProposerContext
         Caches = previous?.Caches ?? new CacheAdmission(limits.Caches);
         _shards = new ShardOwner?[configuration.Shards];
         Log = new CommitLog(this);
+        DeferredReplies = new DeferredReplyQueue(this);
         HandOvers = new HandOverTracker(this);
         ContendedKeys = new ContendedKeys(limits.MaxDedupEntries);
         TransactionCounters = previous?.TransactionCounters ?? new TransactionCounters();
@@ -132,6 +135,11 @@ internal sealed class ProposerContext
 
     /// <summary>Gets or sets the router of the local gateway, which knows the cells that are unavailable.</summary>
     public CellRouter? Router { get; set; }
+
+    /// <inheritdoc cref="GatewayLimits.LargeValues"/>
+    public LargeValueSizes? LargeValues { get; set; }
+
+    public DeferredReplyQueue DeferredReplies { get; }
 
     public LockWaitTable LockWaits { get; }
 

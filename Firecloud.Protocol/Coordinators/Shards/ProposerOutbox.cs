@@ -11,6 +11,7 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     public const int MaxDeferralMs = 10;
 
     private readonly HashSet<ShardOwner> _toAnnounce = [];
+    private readonly List<KeyState> _withUnsentWrites = [];
     private int _deferredCount;
     private long _deferredUntilMs;
 
@@ -34,6 +35,22 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     public List<PendingPull> Pulls { get; } = [];
 
     public void Reply(IRequestOrigin origin, Reply reply) => Replies.Add((origin, reply));
+
+    /// <summary>Keeps the record of a key for snapshot reads, before a write or a commit of the key is queued.</summary>
+    public void BeforeWrite(KeyState state)
+    {
+        if (state is not { BeforeUnsentWrites: null, IsCommitting: false, Latest: not null })
+            return;
+        state.BeforeUnsentWrites = state.Latest;
+        _withUnsentWrites.Add(state);
+    }
+
+    /// <summary>Records that any queued write may now reach a replica.</summary>
+    public void OnWritesSent()
+    {
+        _withUnsentWrites.ForEach(static state => state.BeforeUnsentWrites = null);
+        _withUnsentWrites.Clear();
+    }
 
     /// <summary>Lets the last operations in <see cref="ToAll"/> wait briefly for the next batch, and share its sync.</summary>
     public void Defer(int count, long nowMs)
@@ -76,6 +93,7 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
         if (ToAll.Count == _deferredCount && nowMs < _deferredUntilMs)
             return [];
         EndDeferral();
+        OnWritesSent();
         // Track the batch by its first operation that expects a response. Purge operations have call ID 0 and receive no
         // response.
         var firstCallIndex = ToAll.FindIndex(i => i.CallId != 0);

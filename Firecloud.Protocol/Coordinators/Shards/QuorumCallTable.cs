@@ -28,7 +28,6 @@ internal sealed class QuorumCallTable(
     private readonly int _memberCount = configuration.Members.Count;
     private readonly Dictionary<ulong, QuorumCall> _calls = [];
     private readonly Queue<AcceptCall> _backlog = new();
-    private readonly HashSet<DeferredReplyQueue> _toConfirm = [];
     private long _backlogBytes;
     private long _averageResponseBytes; // The moving average of the size of one Prepare or Read response.
 
@@ -90,31 +89,10 @@ internal sealed class QuorumCallTable(
             }
         );
 
-    public ConfirmCall StartConfirm(ShardOwner owner) => Start(NewConfirm(owner));
+    public ConfirmCall StartConfirm(ShardOwner owner) => Start(new ConfirmCall(NextReadCallId(), owner, owner.Ballot, NowMs));
 
     /// <summary>Returns true if the ID belongs to a call that writes no record (Prepare, Read or Confirm).</summary>
     public static bool IsReadCall(ulong id) => (id & 1) != 0;
-
-    /// <summary>
-    /// Creates a quorum call that checks whether the shard owner's ballot is still current. The call is sent at the next flush,
-    /// and all read requests that arrive before then share it.
-    /// </summary>
-    public ConfirmCall ConfirmAtFlush(ShardOwner owner, DeferredReplyQueue replies)
-    {
-        _toConfirm.Add(replies);
-        return NewConfirm(owner);
-    }
-
-    /// <summary>Starts the pending Confirm calls, which check with a quorum that this node still owns a shard.</summary>
-    public void Flush()
-    {
-        foreach (var replies in _toConfirm)
-        {
-            if (replies.SealConfirm() is { } call)
-                Start(call);
-        }
-        _toConfirm.Clear();
-    }
 
     /// <summary>
     /// Marks the batch that contains the given call as acknowledged, so that the next batch can be sent. The call does not need
@@ -219,6 +197,7 @@ internal sealed class QuorumCallTable(
             var extraMs = call.IsDone ? 0 : NowMs - call.StartedMs - limits.RetransmitAfterMs;
             call.BackoffEndMs = NowMs + Math.Clamp(extraMs, 0, 3L * limits.RetransmitAfterMs);
             call.SentMs = call is RecordCall { Owner: null } ? call.SentMs : NowMs;
+            outbox.OnWritesSent(); // The call may still be waiting for its first transmission.
             for (var i = 0; i < _memberCount; i++)
             {
                 if (unresponsive.Contains(i))
@@ -238,8 +217,6 @@ internal sealed class QuorumCallTable(
         _lastId = (_lastId + 1) | 1;
         return _lastId;
     }
-
-    private ConfirmCall NewConfirm(ShardOwner owner) => new(NextReadCallId(), owner, owner.Ballot, NowMs);
 
     private T Start<T>(T call, byte[]? delta = null)
         where T : QuorumCall

@@ -118,7 +118,7 @@ internal sealed class AcceptCall(
 internal sealed class ConfirmCall(ulong id, ShardOwner owner, Ballot ballot, long startedMs)
     : QuorumCall(id, owner.Shard, owner, startedMs)
 {
-    public SmallList<DeferredReply> DeferredReplies;
+    public DeferredReply[] DeferredReplies { get; set; } = [];
 
     public override ReplicaItem Item => new(ReplicaOperation.Confirm, Id, Shard, ballot, default, null);
 }

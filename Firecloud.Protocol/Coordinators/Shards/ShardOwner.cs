@@ -81,7 +81,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 
     public OwnerReplies Replies => field ??= new OwnerReplies(context, this);
 
-    public DeferredReplyQueue DeferredReplies => field ??= new DeferredReplyQueue(context, this);
+    public DeferredReplyQueue DeferredReplies => context.DeferredReplies;
 
     public KeyLoader Loader => field ??= new KeyLoader(context, this, _keys, _leaseStarts);
 
@@ -196,7 +196,6 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         foreach (var pending in _waitingForOpen)
             context.Outbox.Reply(pending.Origin, Replies.NotExecuted(pending.Request, unsentStatus));
         _waitingForOpen.Clear();
-        DeferredReplies.Clear();
         context.DistributedLocks.OnStepDown(this, context.NowMs);
         context.Calls.RemoveAll(this);
         foreach (var state in _keys.States)
@@ -235,8 +234,6 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
                 ExecuteCached(state, pendingOperation, confirmed: ReferenceEquals(pendingOperation.Request, initiator));
         }
     }
-
-    public void OnConfirmed(ConfirmCall call) => DeferredReplies.OnConfirmed(call);
 
     /// <summary>
     /// Handles an Accept call that has reached a quorum. This also commits all earlier in-flight writes to the same key.
@@ -382,7 +379,12 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         Invariant.That(IsOpen);
         var state = _keys.GetOrAdd(pendingOperation.Request.Key);
-        state.AccessCount = Math.Min(state.AccessCount + 1, 2);
+        if (pendingOperation.Request.Operation.SnapshotKeys is not null)
+        {
+            new SnapshotAttempt(context, this, pendingOperation).Run(state);
+            return;
+        }
+        state.CountAccess();
         // A request must not overtake requests that are waiting for a Prepare call, because writes to one key execute in arrival
         // order.
         if (state.Latest is not null && state.PendingPrepare is null)
@@ -624,6 +626,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         Invariant.That(IsOwner && record.Version.Ballot == Ballot);
         context.DistributedLocks.OnWrite(state.Key, record, context.NowMs);
+        context.Outbox.BeforeWrite(state);
         state.Latest = record;
         if (record.Modified == record.Version)
             state.KnownSinceMs = context.NowMs;

@@ -75,7 +75,13 @@ internal record Operation
     /// <summary>
     /// Gets the approximate memory usage of the operation while it is in flight, in bytes, including bookkeeping overhead.
     /// </summary>
-    internal long SizeInBytes => 500 + (Value?.Length ?? 0) + (Expected?.Length ?? 0);
+    internal long SizeInBytes => (500L * (SnapshotKeys?.Length ?? 1)) + PayloadBytes;
+
+    /// <summary>Gets the size of the values and keys that the operation carries, in bytes.</summary>
+    internal int PayloadBytes => (Value?.Length ?? 0) + (Expected?.Length ?? 0) + (SnapshotKeys?.Sum(key => key.Length) ?? 0);
+
+    /// <summary>Gets the keys of a <see cref="SnapshotRead"/>, or null for any other operation.</summary>
+    public Key[]? SnapshotKeys { get; init; }
 
     /// <summary>
     /// Gets the version that a version-based compare-and-set or update expects. <see cref="RecordVersion.None"/> requires the key
@@ -178,8 +184,8 @@ internal record Operation
     // True if the operation removes elements now, or the whole value later.
     private bool OnlyRemoves => CollectionEdit.IsRemoval(this) || Update is { Change: UpdateChange.Keep, Expiry: ExpiryRule.At };
 
-    /// <summary>Gets a value indicating whether the operation is a get, which never changes the value.</summary>
-    public bool IsGet => Kind == OperationKind.Get;
+    /// <summary>Gets a value indicating whether the operation is a get of one key.</summary>
+    public bool IsGet => Kind == OperationKind.Get && SnapshotKeys is null;
 
     /// <summary>Gets a value indicating whether the operation is read-only (Get, Peek, Check or Pull).</summary>
     public bool IsRead => Kind is OperationKind.Get or OperationKind.Peek or OperationKind.Check or OperationKind.Pull;

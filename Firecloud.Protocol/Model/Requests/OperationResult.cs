@@ -52,7 +52,7 @@ internal readonly record struct OperationResult(ResultKind Kind)
     public static readonly OperationResult Applied = new(ResultKind.Done) { Outcome = Outcome.Applied };
 
     private readonly object? _lastDeletion; // Boxed to save space, because few results use it.
-    private readonly RareFields? _rare; // Null unless the operation has failed or was throttled.
+    private readonly RareFields? _rare; // Null for most results.
 
     /// <summary>Gets the outcome of the operation. Set only if the kind is <see cref="ResultKind.Done"/>.</summary>
     public Outcome Outcome { get; init; }
@@ -148,6 +148,13 @@ internal readonly record struct OperationResult(ResultKind Kind)
         init => _rare = value == UnknownWrite ? _rare : (_rare ?? RareFields.None) with { UnknownWrite = value };
     }
 
+    /// <summary>Gets the record of each key of a <see cref="SnapshotRead"/>, or null if the owner has not served one.</summary>
+    internal Record[]? Records
+    {
+        get => _rare?.Records;
+        init => _rare = value == Records ? _rare : (_rare ?? RareFields.None) with { Records = value };
+    }
+
     /// <summary>Gets the reason for the refusal. Set only if the kind is <see cref="ResultKind.Refused"/>.</summary>
     public RefusalCode Reason { get; init; }
 
@@ -186,9 +193,10 @@ internal readonly record struct OperationResult(ResultKind Kind)
         UnknownWrite? UnknownWrite,
         Task? Backpressure,
         int VotesReachable,
-        int VotesNeeded
+        int VotesNeeded,
+        Record[]? Records
     )
     {
-        public static readonly RareFields None = new(null, null, null, 0, 0);
+        public static readonly RareFields None = new(null, null, null, 0, 0, null);
     }
 }

@@ -72,7 +72,9 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// Validates a request like <see cref="ValidateKeyOrLock"/>, but also accepts keys of databases, transactions and backups.
     /// </summary>
     internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
-        LastBackup.IsAccess(key, operation) ? null
+        operation.SnapshotKeys is { } keys
+            ? keys.Select(each => ValidateStored(each.Span, 0)).FirstOrDefault(error => error is not null)
+        : LastBackup.IsAccess(key, operation) ? null
         : PageKeys.Contains(key.Span) ? ValidatePage(key, operation)
         : operation.Kind == OperationKind.Commit && !TransactionKeys.IsSlot(key.Span) ? "A commit requires a commit slot."
         : LockNames.IsLockKey(key.Span) ? ValidateLock(KeyNames.Get(key.Span), operation.Value?.Length ?? 0)

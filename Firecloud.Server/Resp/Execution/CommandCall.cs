@@ -17,6 +17,7 @@ namespace Firecloud.Server.Resp.Execution;
 internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte[][] Arguments)
 {
     private const int MaxUnmeasuredArguments = 16;
+    private const int MaxUnmeasuredKeys = 64;
     private const int MaxUnmeasuredValueBytes = 16 * 1024;
 
     // Sorting this many arguments takes about 1 ms, which is a client's whole time slice.
@@ -44,6 +45,15 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
 
     /// <summary>Gets the first of the command's operations, which form a linked list.</summary>
     public RespRequest? FirstRequest { get; private set; }
+
+    public IEnumerable<RespRequest> Requests
+    {
+        get
+        {
+            for (var request = FirstRequest; request is not null; request = request.Next)
+                yield return request;
+        }
+    }
 
     /// <summary>Gets or sets the action that frees the popped elements that are kept for the response.</summary>
     public Action? ReleaseElements { get; set; }
@@ -74,6 +84,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
 
     /// <summary>Gets the refusal code that <see cref="Fail"/> recorded if the command was definitely not applied.</summary>
     public RefusalCode Refusal { get; private set; }
+
+    /// <summary>Gets or sets the kind of the result that the batch has produced, or null if there is none yet.</summary>
+    public ResultKind? Result { get; set; }
 
     /// <summary>True if the command was rejected, so that it has changed nothing.</summary>
     public bool IsRejected => Rejection is not null;
@@ -113,6 +126,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         Spec.Flags.HasFlag(CommandFlags.Admin)
         || (Spec.AdminSubcommands.Count > 0 && Count > 1 && Spec.AdminSubcommands.Any(name => Is(1, name)));
 
+    // Such a command, like MGET, costs no more than a small pipeline of gets.
+    private bool ReadsOnlyKeys => Spec.Keys.Last < 0 && Spec.Flags.HasFlag(CommandFlags.ReadOnly);
+
     /// <summary>Gets the argument at the given index. Index 0 is the command name.</summary>
     public byte[] this[int index] => Arguments[index];
 
@@ -138,7 +154,8 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <param name="valueBytes">An upper bound for the size of the values that are processed.</param>
     public StepCost GetStepCost(long valueBytes = 0) =>
         Count > MaxInlineArguments || IsLong ? StepCost.High
-        : Count > MaxUnmeasuredArguments || valueBytes > MaxUnmeasuredValueBytes ? StepCost.Normal
+        : Count > (ReadsOnlyKeys ? MaxUnmeasuredKeys : MaxUnmeasuredArguments) || valueBytes > MaxUnmeasuredValueBytes
+            ? StepCost.Normal
         : Spec.Keys.First == 0 || (Spec.Flags & (CommandFlags.Fast | CommandFlags.Write)) == 0 ? StepCost.Normal
         : StepCost.Negligible;
 
@@ -228,6 +245,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Replaces the response with the error for a result that is refused or unknown.</summary>
     public void Fail(in OperationResult result)
     {
+        Result = result.Kind;
         Refusal = result.Kind == ResultKind.Refused ? result.Reason : RefusalCode.None;
         Response = Responses.Fail(
             Queued is not null && result.Reason == RefusalCode.BadRequest

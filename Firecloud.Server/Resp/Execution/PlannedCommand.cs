@@ -49,14 +49,8 @@ internal sealed class PlannedCommand : StoreCommand
         Call.FirstRequest is { Next: null, CreateOperation: null, Operation: { IsRead: false } only } ? only.Kind : base.Kind;
 
     /// <inheritdoc/>
-    public override IEnumerable<(Key Key, Operation Operation)> Operations
-    {
-        get
-        {
-            for (var request = Call.FirstRequest; request is not null; request = request.Next)
-                yield return (request.Key, request.Operation);
-        }
-    }
+    public override IEnumerable<(Key Key, Operation Operation)> Operations =>
+        Call.Requests.Select(request => (request.Key, request.Operation));
 
     /// <summary>
     /// True for a read-only command outside EXEC that processes many elements. It runs in a transaction of its own, so that no

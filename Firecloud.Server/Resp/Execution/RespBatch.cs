@@ -1,10 +1,5 @@
-// A batch holds the commands that a connection has received together. A lone single-key command is sent directly to its shard
-// owner. Other batches run as a pipeline in the GroupExecutor, which keeps their order. If the user is configured as unordered,
-// operations that share no key with another command in the batch are sent concurrently, before the pipeline. The executor
-// can split a pipeline across cells, whose commands then run one after another.
-//
-// A write with an unknown outcome could still take effect after later commands. The next batch therefore first fences that write,
-// which ensures that it can no longer be applied.
+// A batch holds the commands that a connection has received together. ConnectionOrder selects their routes, and this class
+// executes those steps and accounts for their memory.
 using System.IO.Pipelines;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
@@ -22,7 +17,7 @@ namespace Firecloud.Server.Resp.Execution;
 /// <param name="smallBatchScheduler">
 /// The scheduler on which the connection continues after a small batch. Other batches continue on the thread pool.
 /// </param>
-internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchScheduler)
+internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchScheduler) : IBatchHost<CommandCall>
 {
     private const long MaxExpectedBytes = 4 << 20;
     private const int MaxSmallCount = 64;
@@ -32,7 +27,6 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private readonly Dictionary<Key, int> _useCounts = [];
     private volatile TaskCompletionSource? _completion;
     private volatile bool _isAbandoned;
-    private UnknownWrite? _writeToFence;
     private Key _sampledKey; // A random sample from the collection keys that this batch edits, used to detect contention.
     private int _sampleCount;
     private bool _hasEdits;
@@ -52,11 +46,13 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     /// <summary>Gets the total size of the values that the responses retain, in bytes.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
+    public bool IsOrdered => client.Session.User is not { IsUnordered: true };
+
+    private ConnectionOrder<CommandCall> Order => field ??= new(this);
+
     private ServerContext Server => client.Server;
 
     private long MaxBytes => Math.Min(MaxExpectedBytes, Server.Settings.MaxOutputBytes / 4);
-
-    private bool IsOrdered => client.Session.User is not { IsUnordered: true };
 
     /// <summary>Adds a command to the batch. A command that neither accesses a key nor publishes a message is ignored.</summary>
     public void Add(CommandCall call)
@@ -91,8 +87,9 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     {
         if (_sampleCount > 0)
             _hotEdit ??= Server.HotCollections.BeginEdit(_sampledKey);
-        if (_calls is not [var only] || !IsDirect(only) || NeedsFenceOrReservation())
+        if (!Order.IsLoneDirect(_calls) || _expectedBytes >= Reservation.MinBytes)
             return _calls.Count == 0 ? default : new(RunInStepsAsync());
+        var only = _calls[0];
         AddDirect(only);
         return _hasEdits || only.FirstRequest!.Operation is CollectionOperation
             ? RunDirectOrOnTreeAsync(only)
@@ -103,15 +100,13 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     /// <returns>Null on success, or else the refusal with which the next command must fail.</returns>
     public async Task<OperationResult?> FenceAsync()
     {
-        if (_writeToFence is not { } write)
+        if (Order.WriteToFence is not { } write)
             return null;
         var fence = Phase.CreateFence(write, Server.Node.Settings.RequestTimeoutMs);
         await Server.Groups.SendAsync(fence, client.Account.Flow).WaitAsync(client.Account.Terminated);
+        Order.OnFenceCompleted(fence);
         if (fence.IsDone)
-        {
-            _writeToFence = null;
             return null;
-        }
         // Disconnect the client, so that it can reconnect and use the keys in other cells (replica groups).
         if (Server.Node.Configuration.Placement.HasOtherCells)
             client.Close();
@@ -137,7 +132,6 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     public void Clear()
     {
         _calls.Clear();
-        _direct.Clear();
         _useCounts.Clear();
         client.Account.Charge(-Interlocked.Exchange(ref _bytes, 0) - _queuedBytes);
         _operationCount = 0;
@@ -168,8 +162,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
 
     internal void OnCompleted(in OperationResult result)
     {
-        if (result.UnknownWrite is not null && IsOrdered)
-            _writeToFence = result.UnknownWrite;
+        Order.OnDirectCompleted(result);
         if (Interlocked.Decrement(ref _pendingCount) > 0)
             return;
         var isSmall = _operationCount <= MaxSmallCount && Bytes < Reservation.MinBytes;
@@ -177,12 +170,27 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         scheduler.Schedule(static done => ((TaskCompletionSource)done!).TrySetResult(), _completion);
     }
 
-    private bool NeedsFenceOrReservation() => _writeToFence is not null || _expectedBytes >= Reservation.MinBytes;
+    public bool IsIndependent(CommandCall call) => _useCounts[call.FirstRequest!.Key] == 1;
 
-    private bool IsIndependent(CommandCall call) => _calls.Count == 1 || _useCounts[call.FirstRequest!.Key] == 1;
+    // Only a group can refuse or defer a command whose response does not fit into memory.
+    public bool IsDirect(CommandCall call) =>
+        call.FirstRequest is { NeedsTree: false } first
+        && (
+            call.Command is { } command
+                ? command is { IsDirect: true, Result: null } && Bytes < MaxBytes
+                : call.Spec.UsesVersions || first is { Next: null, CreateOperation: null }
+        );
 
-    private static bool IsDirect(CommandCall call) =>
-        call.Spec.UsesVersions || call is { Command: null, FirstRequest: { Next: null, CreateOperation: null } };
+    // The response queue evaluates only the first request of a command on a collection.
+    public bool IsPlainRead(CommandCall call) =>
+        call is { Command: null, Message: null, Spec.UsesVersions: false, FirstRequest: { NeedsTree: false } first }
+        && (
+            first.Next is null
+                ? first.Operation.IsRead
+                : call.Requests.All(request => request.Operation is { IsRead: true } and not CollectionOperation)
+        );
+
+    public ResultKind? GetResult(CommandCall call) => call.Result;
 
     // Marks a command to run in a transaction if a collection that it uses requires one, for example a large or contended one.
     // See "Collections" in docs/internals/command-groups.md.
@@ -235,88 +243,58 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
 
     private async Task RunInStepsAsync()
     {
-        if ((await FenceAsync() ?? await ReserveAsync(_expectedBytes)) is { } refusal)
+        var reservedBytes = 0L;
+        var wantedBytes = _expectedBytes;
+        foreach (var (route, calls) in Order.Run(_calls))
         {
-            _calls.ForEach(call => call.Fail(refusal));
+            var refusal =
+                route == BatchRoute.Fence ? await FenceAsync()
+                : wantedBytes > reservedBytes ? await ReserveAsync(reservedBytes = wantedBytes)
+                : null;
+            if (refusal is not null)
+                FailRemaining(refusal.Value);
+            else if (route == BatchRoute.Snapshot)
+                await ReadSnapshotAsync(calls);
+            else if (route == BatchRoute.Direct)
+                await RunDirectAsync(calls);
+            else if (route == BatchRoute.Pipeline)
+                (reservedBytes, wantedBytes) = await RunPipelineAsync(calls, reservedBytes);
+        }
+    }
+
+    private void FailRemaining(OperationResult refusal) =>
+        _calls.FindAll(call => call.Result is null).ForEach(call => call.Fail(refusal));
+
+    private async Task ReadSnapshotAsync(List<CommandCall> calls)
+    {
+        if (_expectedBytes > SnapshotRead.MaxBytes || BatchSnapshot.TryCreate(client, calls) is not { } snapshot)
             return;
-        }
-        var remaining = IsOrdered && _calls.Count > 1 ? _calls : await SendConcurrentlyAsync();
-        await RunInGroupsAsync(remaining.ConvertAll(call => call.Command ??= CreateCommand(call)));
+        _direct.Add(snapshot);
+        await SubmitDirectAsync();
+        snapshot.SetResults(calls, MaxBytes);
     }
 
-    private static PlannedCommand CreateCommand(CommandCall call) =>
-        new(call) { IsDirect = IsDirect(call) && call.FirstRequest is { NeedsTree: false } };
-
-    // Sends the independent single-key commands concurrently, and returns the calls that still have to run in a transaction.
-    private async ValueTask<List<CommandCall>> SendConcurrentlyAsync()
+    private async Task RunDirectAsync(List<CommandCall> calls)
     {
-        List<CommandCall> remaining = [];
-        foreach (var call in _calls)
+        foreach (var call in calls)
         {
-            if (IsDirect(call) && IsIndependent(call))
-                AddDirect(call);
-            else
-                remaining.Add(call);
+            if (call.Command is { } evaluated)
+                DiscardEvaluation(evaluated);
+            AddDirect(call);
         }
-        if (_direct.Count > 0)
-            await SubmitDirectAsync();
-        remaining.InsertRange(0, _calls.Where(call => call.FirstRequest is { NeedsTree: true }));
-        return remaining;
+        await SubmitDirectAsync();
+        foreach (var call in calls)
+            call.Result = call.FirstRequest!.NeedsTree ? null : call.FirstRequest.Result.Kind;
     }
 
-    private async Task RunInGroupsAsync(List<StoreCommand> commands)
+    private async Task<(long ReservedBytes, long WantedBytes)> RunPipelineAsync(List<CommandCall> calls, long reservedBytes)
     {
-        var reservedBytes = _expectedBytes;
-        var wantedBytes = 0L;
-        while (commands.Count > 0)
-        {
-            var refusal = await FenceAsync();
-            if (wantedBytes > reservedBytes)
-                refusal ??= await ReserveAsync(reservedBytes = wantedBytes);
-            if (refusal is { } failure)
-            {
-                commands.ForEach(command => command.Call.Fail(failure));
-                return;
-            }
-            var runsAlone = commands[0] is PlannedCommand { IsLongRead: true };
-            var pipeline = new RespPipeline(client, runsAlone ? commands[..1] : commands, reservedBytes)
-            {
-                RunsAlone = runsAlone,
-            };
-            await pipeline.RunAsync();
-            commands = commands[pipeline.CompletedCount..];
-            _writeToFence = IsOrdered ? pipeline.WriteToFence : null;
-            reservedBytes = pipeline.ReservedBytes;
-            wantedBytes = pipeline.WantedBytes;
-            if (pipeline.IsSplit)
-                commands = await RunInSequenceAsync(commands);
-        }
-    }
-
-    // Returns the commands after the first failure. They may need a fence, and must not each wait for a timeout of their own.
-    private async Task<List<StoreCommand>> RunInSequenceAsync(List<StoreCommand> commands)
-    {
-        for (var i = 0; i < commands.Count; i++)
-        {
-            var command = commands[i];
-            var call = command.Call;
-            // Only a group can refuse or defer a command whose response does not fit into memory.
-            if (command is { IsDirect: true, Result: null } && Bytes < MaxBytes)
-            {
-                DiscardEvaluation(command);
-                _direct.Clear();
-                AddDirect(call);
-                await RunDirectOrOnTreeAsync(call);
-            }
-            else
-            {
-                await RunInGroupsAsync([command]);
-            }
-            var result = call.Command is { } evaluated ? evaluated.Result : call.FirstRequest!.Result;
-            if (result is not { Kind: ResultKind.Done })
-                return commands[(i + 1)..];
-        }
-        return [];
+        var commands = calls.ConvertAll(call => call.Command ??= new PlannedCommand(call) { IsDirect = IsDirect(call) });
+        var runsAlone = commands[0] is PlannedCommand { IsLongRead: true };
+        var pipeline = new RespPipeline(client, runsAlone ? commands[..1] : commands, reservedBytes) { RunsAlone = runsAlone };
+        await pipeline.RunAsync();
+        Order.OnPipelineCompleted(pipeline);
+        return (pipeline.ReservedBytes, pipeline.WantedBytes);
     }
 
     private void DiscardEvaluation(StoreCommand command)
@@ -336,7 +314,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     {
         await SubmitDirectAsync();
         if (call.FirstRequest!.NeedsTree)
-            await RunInGroupsAsync([call.Command = new PlannedCommand(call)]);
+            await RunInStepsAsync();
     }
 
     private void AddDirect(CommandCall call)
@@ -358,9 +336,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         else if (_direct.Count == 1)
             Server.Node.Submit(_direct[0]);
         else
-            // Submit a copy of the list. The original is cleared when the batch completes, which can happen while the node is
-            // still iterating.
             Server.Node.Submit(_direct.ToArray());
+        _direct.Clear();
         return done.Task;
     }
 }

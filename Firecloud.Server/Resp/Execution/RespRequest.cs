@@ -86,8 +86,7 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
 
     private void Complete(in OperationResult result)
     {
-        NeedsTree =
-            result.Outcome == Outcome.NeedsTree || (Operation is CollectionOperation && ValueKinds.IsTree(result.ValueKind));
+        NeedsTree = CollectionOperation.NeedsTree(Operation, result);
         Result = !NeedsTree && batch.TryCharge(result.Value?.Length ?? 0) ? result : result with { Value = null };
         batch.OnCompleted(result);
     }

@@ -48,6 +48,7 @@ internal abstract class StoreCommand(CommandCall call) : GroupCommand
     /// <summary>Sets the response of the call from the command's final result.</summary>
     public virtual void SetResponse(in OperationResult result)
     {
+        call.Result = result.Kind;
         if (result.Kind != ResultKind.Done)
             call.Fail(result);
         else

@@ -1,6 +1,7 @@
 // Tests each rule of docs/internals/commit-log.md with a scripted schedule. Member 0 has two votes, so the members 0 and 1 form a
 // quorum, and so do the members 1, 2 and 3.
 using System.Text;
+using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Coordinators.Shards;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -21,6 +22,7 @@ public sealed class CommitLogTests
 
     private static readonly Key A = FindKey(shard: 1);
     private static readonly Key B = FindKey(shard: 2);
+    private static readonly Operation ReadBoth = SnapshotRead.TryCreate([A, B], map: null)!;
     private static readonly UInt128 SlotName = (UInt128)B.HashSlot << 96;
     private static readonly Key Slot = TransactionKeys.ForSlot(SlotName);
 
@@ -71,6 +73,82 @@ public sealed class CommitLogTests
         Assert.Null(_owner.ReplyTo(peek));
         _owner.Deliver(0, 1);
         Assert.Equal("new", Make.Text(_owner.ReplyTo(peek)?.Value));
+    }
+
+    [Fact]
+    public void Gets_and_snapshot_reads_of_all_shards_share_one_Confirm_of_the_log_ballot()
+    {
+        var sent = _owner.Submit(
+            Make.Request(901, Operation.Get, key: A),
+            Make.Request(902, Operation.Get, key: B),
+            Make.Request(903, ReadBoth, key: A)
+        );
+        Assert.Equal([(ReplicaOperation.Confirm, LogSlots.Shard)], sent.Select(item => (item.Operation, item.Shard)));
+        Assert.Null(_owner.ReplyTo(903));
+        _owner.Deliver(0, 1);
+        Assert.Equal("old old", Show(_owner.ReplyTo(903)));
+        Assert.Equal("old", Make.Text(_owner.ReplyTo(902)?.Value));
+    }
+
+    [Fact]
+    public void Get_has_only_one_reply_if_its_shard_is_lost_before_the_Confirm_returns()
+    {
+        var get = _owner.Send(A, Operation.Get);
+        _owner.Proposer.ObserveBallot(1, Make.Ballot(50, 2));
+        _owner.DeliverAll();
+        Assert.Equal(ReplyStatus.Redirect, Assert.Single(_owner.Replies, reply => reply.Id == Make.Id(get)).Status);
+    }
+
+    [Fact]
+    public void Snapshot_read_waits_for_a_commit_that_has_been_sent()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A, B]));
+        Assert.Equal("new new", Show(_owner.Run(A, ReadBoth)));
+    }
+
+    [Fact]
+    public void Snapshot_read_waits_for_a_write_that_has_been_sent()
+    {
+        _owner.Send(B, Make.Put("new"));
+        var read = _owner.Send(A, ReadBoth);
+        _owner.DeliverAll(item => item.Operation == ReplicaOperation.Confirm);
+        Assert.Null(_owner.ReplyTo(read));
+        _owner.DeliverAll();
+        Assert.Equal("old new", Show(_owner.ReplyTo(read)));
+    }
+
+    [Fact]
+    public void Snapshot_read_precedes_an_unsent_write_and_a_lock_in_memory()
+    {
+        _owner.PrepareCommit("locked", [A]);
+        _owner.Submit(Make.Request(901, Make.Put("new"), _owner.GetBallot(B), key: B), Make.Request(902, ReadBoth, key: A));
+        _owner.DeliverAll(item => item.Operation == ReplicaOperation.Confirm);
+        Assert.Equal("old old", Show(_owner.ReplyTo(902)));
+    }
+
+    [Fact]
+    public void Snapshot_read_waits_for_a_write_that_has_only_been_retransmitted()
+    {
+        _owner.Proposer.Submit(Make.Request(901, Make.Put("new"), _owner.GetBallot(B), key: B), LocalOrigin.Instance);
+        _owner.Proposer.Context.Calls.Retransmit([1], sentUntilMs: long.MaxValue);
+        Assert.Equal("old new", Show(_owner.Run(A, ReadBoth)));
+    }
+
+    [Fact]
+    public void Snapshot_read_loads_its_keys_at_a_new_owner_and_is_redirected_by_the_old_one()
+    {
+        var next = TakeOver(1);
+        next.Run(B, Make.Put("new"));
+        Assert.Equal("old new", Show(next.Run(A, ReadBoth)));
+        Assert.Equal(ReplyStatus.Redirect, _owner.Run(A, ReadBoth).Status);
+    }
+
+    [Theory, InlineData("locked"), InlineData("large")]
+    public void Snapshot_read_is_declined_if_a_key_is(string state)
+    {
+        var acquire = TransactionStep.CreateLock(new TransactionLock(_owner.Attempt, default, 1, 250), 1);
+        _owner.Run(B, state == "locked" ? acquire : Operation.Put(new byte[SnapshotRead.MaxBytes]));
+        Assert.True(_owner.Run(A, ReadBoth) is { Status: ReplyStatus.Done, Records: null });
     }
 
     [Fact]
@@ -383,6 +461,8 @@ public sealed class CommitLogTests
     }
 
     // Starts a takeover, and delivers its messages to the given members or to all of them.
+    private static string Show(Reply? reply) => string.Join(' ', reply?.Records?.Select(record => Make.Text(record.Value)) ?? []);
+
     private Node TakeOver(int member, int[]? quorum = null)
     {
         var node = new Node(_replicas, member);

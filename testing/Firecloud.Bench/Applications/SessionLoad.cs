@@ -1,7 +1,9 @@
 using System.Diagnostics;
+using Firecloud.Bench.Load;
 using Firecloud.Bench.Runner;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.StackExchangeRedis;
+using StackExchange.Redis;
 
 namespace Firecloud.Bench.Applications;
 
@@ -17,9 +19,23 @@ internal static class SessionLoad
 
     private static readonly DistributedCacheEntryOptions IdleTimeout = new() { SlidingExpiration = TimeSpan.FromMinutes(20) };
 
-    public static async Task<Sample> MeasureAsync(SecureEndpoint endpoint, WorkMeter meter, TimeSpan time, bool changes)
+    /// <summary>Creates a metric for requests that read their session, in a store without TLS or passwords.</summary>
+    public static Metric CreateMetric(Contender contender) =>
+        Metric.Create<IRespStore>("requests that read a session", contender, (store, time) =>
+            MeasureAsync(
+                ConfigurationOptions.Parse($"127.0.0.1:{store.Ports[0]}"),
+                WorkMeter.ForMaster(store),
+                time,
+                changes: false
+            )
+        );
+
+    public static Task<Sample> MeasureAsync(SecureEndpoint endpoint, WorkMeter meter, TimeSpan time, bool changes) =>
+        MeasureAsync(endpoint.CreateOptions(), meter, time, changes);
+
+    private static async Task<Sample> MeasureAsync(ConfigurationOptions options, WorkMeter meter, TimeSpan time, bool changes)
     {
-        using var cache = new RedisCache(new RedisCacheOptions { ConfigurationOptions = endpoint.CreateOptions() });
+        using var cache = new RedisCache(new RedisCacheOptions { ConfigurationOptions = options });
         var callers = await Task.WhenAll(Enumerable.Range(0, Callers).Select(CreateSessionsAsync));
         return await meter.MeasureAsync(async () => (await Task.WhenAll(callers.Select(SendRequestsAsync))).Sum());
 

@@ -40,7 +40,9 @@ internal abstract class RequestLoad(string title)
             var (before, doneBefore) = (await ReadCountersAsync(store.Ports[0]), Done);
             _latenciesMs.Clear();
             var cpuSecondsBefore = store.Servers.Sum(server => server.CpuSeconds);
+            var masterSecondsBefore = store.Servers.Take(1).Sum(server => server.CpuSeconds);
             var rate = await RunAsync(store, time);
+            var masterSeconds = store.Servers.Take(1).Sum(server => server.CpuSeconds) - masterSecondsBefore;
             var cpuSeconds = store.Servers.Sum(server => server.CpuSeconds) - cpuSecondsBefore;
             foreach (var (from, to) in before.Zip(await ReadCountersAsync(store.Ports[0])))
                 _counterError += Math.Abs(to - from - (Done - doneBefore));
@@ -49,6 +51,7 @@ internal abstract class RequestLoad(string title)
                 [Sample.PerSecond] = rate,
                 [LoadMetrics.P50] = _latenciesMs.IsEmpty ? double.NaN : Spread.Percentile(_latenciesMs, 50),
                 [LoadMetrics.ServerCpu] = 1e6 * cpuSeconds / (Done - doneBefore),
+                [LoadMetrics.MasterCpu] = 1e6 * masterSeconds / (Done - doneBefore),
                 [Sample.Failures] = _failed,
                 [CounterError] = _counterError,
             };

@@ -17,6 +17,7 @@ internal static class VersionsBench
         CreateRows
     );
 
+    private const int ReadsPerBatch = 16;
     private const double MinUnpipelinedRatio = 0.95;
 
     private static Row[] CreateRows(Plan plan)
@@ -34,6 +35,9 @@ internal static class VersionsBench
             .. Compare("hset", build => new CommandLoad("HSET", CreateHashUpdate).ToMetric(build.AllNodes), MinUnpipelinedRatio),
             .. Compare("pipelined", build => Run(build.AllNodes, Puts with { Depth = 32 })),
             .. Compare("pipelined", build => Run(build.AllNodes, Gets with { Depth = 32 })),
+            .. CompareReads("GET in pipelines of 16", keyCount: 1),
+            .. CompareReads("MGET of 16", keyCount: ReadsPerBatch),
+            .. CompareCost("sessions", build => SessionLoad.CreateMetric(build.Owner), MasterCpu),
             .. Compare("exec", build => CommandLoad.CreateExec(RequestLoad.Callers).ToMetric(build.NonOwner)),
             .. Compare("mset", build =>
                 new CommandLoad("MSET of 10", CommandLoad.CreateMset) { Connections = 32 }.ToMetric(build.Owner)
@@ -66,6 +70,12 @@ internal static class VersionsBench
         Row[] CompareCost(string id, Func<FirecloudContenders, Metric> create, string cost) =>
             [Row.Ratio(id, create(current), create(baseline)), Row.Ratio(id, create(current), create(baseline), cost)];
 
+        Row[] CompareReads(string title, int keyCount) =>
+            [
+                .. CompareCost("reads", build => CreateReads(title, keyCount).ToMetric(build.Owner), MasterCpu),
+                .. CompareCost("reads", build => CreateReads(title, keyCount).ToMetric(build.NonOwner), ServerCpu),
+            ];
+
         Row CompareRanges(string quantity) =>
             Row.Ratio(
                 "ranges",
@@ -73,6 +83,15 @@ internal static class VersionsBench
                 RangeMetrics.Create(baseline.Library, plan.Keys),
                 quantity
             );
+    }
+
+    private static CommandLoad CreateReads(string title, int keyCount)
+    {
+        return new(title, _ => [
+                [keyCount == 1 ? "GET" : "MGET", .. Enumerable.Range(0, keyCount).Select(_ => DrawKey())],
+            ]) { Connections = 16, Depth = ReadsPerBatch / keyCount };
+
+        static string DrawKey() => RequestLoad.Data.KeyText(Random.Shared.Next(Workload.DefaultKeys));
     }
 
     private static string[][] CreateHashUpdate(int key)

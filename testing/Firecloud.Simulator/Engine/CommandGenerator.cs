@@ -30,6 +30,13 @@ internal sealed class CommandGenerator(Simulation simulation)
     /// <param name="watch">A successful WATCH, on which the last command then depends, or null.</param>
     public List<SimCommand> CreateBatch(SimConnection connection, SimCommand? watch)
     {
+        if (watch is null && _random.Chance(simulation.Options.ReadOnlyBatchRate))
+        {
+            var all = simulation.Keys.OrderBy(_ => _random.Next());
+            return _random.OneIn(2)
+                ? [.. all.Select(CreateRead)]
+                : [Declare(new SimCommand(simulation, [.. all.Select(key => new CommandStep(key, Operation.Get))]))];
+        }
         // Half of the batches use only one key, to cover the path that commits a single-key batch with a compare-and-set.
         Key[] keys = _random.OneIn(2) ? [watch?.Steps[0].Key ?? _random.Pick(simulation.Keys)] : simulation.Keys;
         var count = _random.Pick(1, 1, 2, 2, watch is null ? 3 : 1);

@@ -10,6 +10,9 @@ internal enum GroupEvent
     RefusedCommands,
     UnknownCommands,
     DirectCommands,
+    ConcurrentCommands,
+    Snapshots,
+    DeclinedSnapshots,
     AbortedCommands,
     DeferredCommands,
     CanceledPipelines,
@@ -129,8 +132,13 @@ internal sealed class GroupWorkload(Simulation simulation)
         var host = _hosts.Find(other => other.Node == node && other.IsAlive);
         if (host is null)
             _hosts.Add(host = new SimGroupHost(simulation, node, simulation.Options.GroupTimeoutMs));
-        return new SimConnection(simulation, host, ++_lastConnectionId, mayWrite);
+        return new SimConnection(simulation, host, NextConnectionId(), mayWrite)
+        {
+            IsOrdered = !_random.Chance(simulation.Options.UnorderedRate),
+        };
     }
+
+    public int NextConnectionId() => ++_lastConnectionId;
 
     // After a write with an unknown outcome, also read its key, so that the checker notices if the write takes effect too late.
     private void SendBatch(SimConnection connection, SimCommand? watch) =>

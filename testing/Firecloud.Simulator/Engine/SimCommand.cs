@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Checked = Firecloud.TestSupport.Checker;
@@ -84,12 +85,15 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
         simulation.Log?.Add($"{simulation.NowMs, 7} {this} starts");
     }
 
-    /// <summary>Records the result of a single-operation command that was sent directly to the key's owner.</summary>
-    public void SetDirectResult(in OperationResult result)
+    /// <summary>Records the result of each operation of a command that has run outside a group.</summary>
+    public void SetDirectResults(params OperationResult[] results)
     {
         _results.Clear();
-        var step = steps[0];
-        _results.Add((step.Key!.Value, IsWatch ? Operation.Get : step.Operation, result, step.ToHistory?.Invoke(result)));
+        foreach (var (step, received) in steps.Zip(results))
+        {
+            var result = (step.Operation as CollectionOperation)?.ReadFlat(received) ?? received;
+            _results.Add((step.Key!.Value, IsWatch ? Operation.Get : step.Operation, result, step.ToHistory?.Invoke(result)));
+        }
     }
 
     /// <summary>Discards the results of a direct operation or an evaluation that had no effect.</summary>

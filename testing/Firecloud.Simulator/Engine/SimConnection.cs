@@ -4,21 +4,18 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Simulator.Engine;
 
-/// <summary>
-/// A Redis connection to one incarnation of a node. Like the server's RespBatch, it runs one batch of commands at a time, sends a
-/// single operation directly, runs a split pipeline in sequence, and fences a write with an unknown outcome before its next
-/// command.
-/// </summary>
+/// <summary>A Redis connection to one incarnation of a node, which executes the steps of the server's state machine.</summary>
 /// <param name="simulation">The simulation run.</param>
 /// <param name="host">The object that runs the node's command groups.</param>
 /// <param name="id">The ID of the connection in the history.</param>
 /// <param name="mayWrite">True if the user has write rights.</param>
-internal sealed class SimConnection(Simulation simulation, SimGroupHost host, int id, bool mayWrite)
+internal sealed class SimConnection(Simulation simulation, SimGroupHost host, int id, bool mayWrite) : IBatchHost<SimCommand>
 {
     /// <summary>The result of the commands that follow a write that could not be fenced.</summary>
     public static readonly OperationResult FenceFailure = OperationResult.Refused(RefusalCode.NoQuorum, "The fence failed.");
 
     private readonly Queue<Action> _waiting = [];
+    private List<SimCommand> _batch = [];
     private bool _isBusy;
     private bool _isClosed;
 
@@ -34,11 +31,12 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
     /// <summary>Gets a value indicating whether a healthy connection has commands without a result.</summary>
     public bool IsPending => _isBusy && IsHealthy;
 
-    /// <summary>
-    /// Gets the write with an unknown outcome that must be fenced (stopped from taking effect later) before the next command, or
-    /// null.
-    /// </summary>
-    public UnknownWrite? WriteToFence { get; private set; }
+    /// <inheritdoc cref="ConnectionOrder{T}.WriteToFence"/>
+    public UnknownWrite? WriteToFence => Order.WriteToFence;
+
+    public bool IsOrdered { get; init; } = true;
+
+    private ConnectionOrder<SimCommand> Order => field ??= new(this);
 
     private GroupWorkload Workload => simulation.Transactions!.Groups!;
 
@@ -50,13 +48,20 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         _waiting.Enqueue(() =>
         {
             var commands = create();
-            commands.ForEach(command => command.OnCalled(id));
+            _batch = commands;
+            // In the history, the commands of an unordered user share a connection only if they belong to the same pipeline.
+            var batchId = IsOrdered ? id : Workload.NextConnectionId();
+            commands.ForEach(command =>
+                command.OnCalled(
+                    IsOrdered || !IsOneOperation(command) || !IsIndependent(command) ? batchId : Workload.NextConnectionId()
+                )
+            );
             Workload.Commands.AddRange(commands);
             // The server also runs some single operations in groups, such as reads of large values. Most connections do so for
             // all pipelined commands, because the simulated pipelines are short and would otherwise rarely commit across cells.
-            var maySendDirectly = commands.Count == 1 || id % 3 == 0;
+            var maySendDirectly = commands.Count == 1 || id % 3 == 0 || !IsOrdered;
             commands.ForEach(command => command.IsDirect = maySendDirectly && IsOneOperation(command));
-            Run(commands, isDirect: commands is [{ IsDirect: true }], () =>
+            Run(Order.Run(commands).GetEnumerator(), () =>
             {
                 finished(commands);
                 StartNext();
@@ -65,6 +70,17 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         if (!_isBusy)
             StartNext();
     }
+
+    public bool IsDirect(SimCommand command) => command is { IsDirect: true, Result: null };
+
+    public bool IsPlainRead(SimCommand command) =>
+        command is { MayUseAnyKey: false, Watch: null, AbortsAfter: 0, HasMessage: false }
+        && command.Steps.All(step => step is { Operation.IsGet: true, Recreate: null });
+
+    public bool IsIndependent(SimCommand command) =>
+        _batch.SelectMany(each => each.Keys).Count(use => use.Key == command.Steps[0].Key) == 1;
+
+    public ResultKind? GetResult(SimCommand command) => command.ReturnedAt is null ? null : command.Result!.Value.Kind;
 
     private static bool IsOneOperation(SimCommand command) =>
         command is { Steps: [var step], Watch: null, AbortsAfter: 0, HasMessage: false }
@@ -77,65 +93,93 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
             host.Continue(_waiting.Dequeue());
     }
 
-    private void Run(List<SimCommand> commands, bool isDirect, Action finished)
+    private void Run(IEnumerator<(BatchRoute Route, List<SimCommand> Commands)> steps, Action finished)
     {
-        if (commands.Count == 0)
-            finished();
-        else if (WriteToFence is { } write)
-            Fence(write, commands, isDirect, finished);
-        else if (isDirect)
-            SendDirect(commands[0], finished);
-        else
-            Submit(commands, finished);
-    }
-
-    private void RunInSequence(List<SimCommand> commands, Action finished)
-    {
-        var first = commands[0];
-        Run([first], isDirect: first is { IsDirect: true, Result: null }, () =>
+        if (!steps.MoveNext())
         {
-            if (commands.Count > 1 && first.Result is { Kind: ResultKind.Done })
-                RunInSequence(commands[1..], finished);
-            else
-                Run(commands[1..], isDirect: false, finished);
-        });
+            finished();
+            return;
+        }
+        Action<List<SimCommand>, Action> execute = steps.Current.Route switch
+        {
+            BatchRoute.Fence => Fence,
+            BatchRoute.Snapshot => ReadSnapshot,
+            BatchRoute.Direct => SendDirect,
+            _ => Submit,
+        };
+        execute(steps.Current.Commands, () => Run(steps, finished));
     }
 
-    private void Fence(UnknownWrite write, List<SimCommand> commands, bool isDirect, Action finished)
+    private void Fence(List<SimCommand> commands, Action finished)
     {
-        var fence = Phase.CreateFence(write, host.TimeoutMs);
-        simulation.Invariants?.FencedRequests.Add(write.Id);
+        var fence = Phase.CreateFence(WriteToFence!, host.TimeoutMs);
+        simulation.Invariants?.FencedRequests.Add(WriteToFence!.Id);
         host.Run([fence], () =>
         {
             Workload.Count(fence.IsDone ? GroupEvent.Fences : GroupEvent.FailedFences);
-            if (fence.IsDone)
-                WriteToFence = null;
-            else
+            Order.OnFenceCompleted(fence);
+            if (!fence.IsDone)
                 commands.ForEach(command => command.Return(FenceFailure));
-            Run(fence.IsDone ? commands : [], isDirect, finished);
+            finished();
         });
     }
 
-    private void SendDirect(SimCommand command, Action finished)
+    private void ReadSnapshot(List<SimCommand> commands, Action finished)
     {
-        var phase = new Phase([(command.Steps[0].Key!.Value, command.Steps[0].Operation)], host.TimeoutMs);
-        command.SetDirectResult(OperationResult.Unknown("The operation is in flight."));
-        Workload.Count(GroupEvent.DirectCommands);
+        var reads = commands.SelectMany(command => command.Operations).ToArray();
+        // A client's map can be outdated, so the owner must also handle keys of other cells.
+        var map =
+            simulation.Options.ReadOnlyBatchRate > 0 && simulation.Random.OneIn(2) ? null : Node.Gateway!.Router.Placement.Map;
+        if (SnapshotRead.TryCreate(Array.ConvertAll(reads, read => read.Key), map) is not { } operation)
+        {
+            finished();
+            return;
+        }
+        var phase = new Phase([(reads[0].Key, operation)], host.TimeoutMs);
         host.Run([phase], () =>
         {
-            var (result, read) = (phase.Results[0], command.Steps[0].Operation as CollectionOperation);
-            if (result.Outcome == Outcome.NeedsTree || (read is not null && ValueKinds.IsTree(result.ValueKind)))
+            var results = new Queue<OperationResult>(reads.Select((_, i) => SnapshotRead.GetResult(phase.Results[0], i)));
+            var isDeclined =
+                SnapshotRead.IsDeclined(phase.Results[0])
+                || reads.Zip(results).Any(pair => CollectionOperation.NeedsTree(pair.First.Operation, pair.Second));
+            Workload.Count(isDeclined ? GroupEvent.DeclinedSnapshots : GroupEvent.Snapshots, phase.IsDone);
+            foreach (var command in isDeclined ? [] : commands)
             {
-                simulation.Transactions!.Trees!.Count(TreeEvent.EditsThatNeedTrees, read is null ? 1 : 0);
-                command.DiscardResults();
-                Submit([command], finished);
-                return;
+                command.SetDirectResults([.. command.Steps.Select(_ => results.Dequeue())]);
+                command.Return(phase.Results[0]);
             }
-            command.SetDirectResult(read?.ReadFlat(result) ?? result);
-            command.Return(result);
-            WriteToFence = result.UnknownWrite;
             finished();
         });
+    }
+
+    private void SendDirect(List<SimCommand> commands, Action finished)
+    {
+        var phase = new Phase(
+            [.. commands.Select(command => (command.Steps[0].Key!.Value, command.Steps[0].Operation))],
+            host.TimeoutMs
+        );
+        commands.ForEach(command => command.SetDirectResults(OperationResult.Unknown("The operation is in flight.")));
+        Workload.Count(commands.Count == 1 ? GroupEvent.DirectCommands : GroupEvent.ConcurrentCommands);
+        host.Run([phase], () =>
+        {
+            foreach (var (command, result) in commands.Zip(phase.Results))
+                OnDirectCompleted(command, result);
+            finished();
+        });
+    }
+
+    private void OnDirectCompleted(SimCommand command, in OperationResult result)
+    {
+        Order.OnDirectCompleted(result);
+        if (CollectionOperation.NeedsTree(command.Steps[0].Operation, result))
+        {
+            simulation.Transactions!.Trees!.Count(TreeEvent.EditsThatNeedTrees, result.Outcome == Outcome.NeedsTree ? 1 : 0);
+            command.DiscardResults();
+            command.IsDirect = false;
+            return;
+        }
+        command.SetDirectResults(result);
+        command.Return(result);
     }
 
     private void Submit(List<SimCommand> commands, Action finished)
@@ -158,7 +202,7 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
             foreach (var command in commands[..completed.CompletedCount])
                 command.Return(command.Result!.Value);
             var rest = commands[completed.CompletedCount..];
-            WriteToFence = completed.WriteToFence;
+            Order.OnPipelineCompleted(completed);
             if (rest is [{ IsDeferred: true } deferred, ..])
             {
                 deferred.NeedsReservation = false;
@@ -168,10 +212,8 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
             {
                 Workload.Count(GroupEvent.SplitPipelines);
                 rest.ForEach(command => command.DiscardResults());
-                RunInSequence(rest, finished);
-                return;
             }
-            Run(rest, isDirect: false, finished);
+            finished();
         }
     }
 

@@ -131,6 +131,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. CommitLogMutants.All,
         .. PatchedMutants.Groups,
         .. GroupMutants.All,
+        .. SnapshotReadMutants.All,
         .. PatchedMutants.Pages,
         .. PageMutants.All,
         new("SlotInRandomCell", () => new Rules { Transactions = new SlotInRandomCell() })

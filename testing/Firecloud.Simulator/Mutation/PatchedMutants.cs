@@ -83,7 +83,15 @@ internal static class PatchedMutants
             "GetJoinsEarlierConfirm",
             "A get relies on a Confirm that was sent before the get arrived.",
             Swarms.StaleOwners,
-            new Patch("[|_unsentConfirm = null;|] return call;", "")
+            new Patch(
+                "[|_unconfirmed.Add(deferred);|]",
+                """
+                if (context.Log.Owner.LastCall is ConfirmCall { IsDone: false } sent)
+                    sent.DeferredReplies = [.. sent.DeferredReplies, deferred];
+                else
+                    _unconfirmed.Add(deferred);
+                """
+            )
         ),
         Create(
             "PrepareWithoutWriteBack",
@@ -381,6 +389,18 @@ all = [];
             "A connection does not fence an unknown commit.",
             GroupSwarms.Fences,
             new Patch("WriteToFence = [|own.UnknownWrite|]", "null")
+        ),
+        Create(
+            "SkipFence",
+            "A connection runs its next command without fencing an unknown write.",
+            GroupSwarms.Fences,
+            new Patch("var step = [|WriteToFence is not null|]", "false")
+        ),
+        Create(
+            "ReorderPipeline",
+            "A connection sends the independent commands of an ordered user concurrently.",
+            GroupSwarms.Healthy,
+            new Patch("maySendConcurrently = [|!host.IsOrdered|]", "true")
         ),
         Create(
             "FenceOtherRequest",

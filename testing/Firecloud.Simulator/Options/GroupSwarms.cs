@@ -109,8 +109,30 @@ internal static class GroupSwarms
             return focused with { DrawsHints = focused.FaultFreeLatencyLimitMs == 0 };
         });
 
+    /// <summary>Gets the swarm in which snapshot reads run beside commits, locks, expiration, takeovers and new epochs.</summary>
+    public static Swarm SnapshotReads { get; } =
+        Create("snapshot-reads", (options, r) =>
+            WithReads(
+                r.Pick(
+                        TransactionSwarms.AllFaults,
+                        TransactionSwarms.StalledClients,
+                        TransactionSwarms.Expiring,
+                        TransactionSwarms.InterruptedCommits,
+                        TransactionSwarms.Demotions
+                    )
+                    .Focus(options, r),
+                r
+            )
+        );
+
+    /// <summary>Gets the swarm in which snapshot reads run while shards move between cells.</summary>
+    public static Swarm MovingSnapshotReads { get; } =
+        Create("move-snapshot-reads", (options, r) =>
+            WithReads(r.Pick(MoveSwarms.Transactions, CellLogSwarms.Moves).Focus(options, r), r)
+        );
+
     public static IReadOnlyList<Swarm> All { get; } =
-    [AllFaults, LongHistories, Healthy, Scripts, Watches, Fences, Moves, CommitLog, Hints];
+    [AllFaults, LongHistories, Healthy, Scripts, Watches, Fences, Moves, CommitLog, Hints, SnapshotReads, MovingSnapshotReads];
 
     private static Swarm Create(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
         new(name, focus) { VariesVotes = false };
@@ -130,6 +152,16 @@ internal static class GroupSwarms
             PipelineRate = 0.8,
             GroupTimeoutMs = 1000,
             LockTimeoutMs = 40,
+        };
+
+    private static SimOptions WithReads(SimOptions options, SimRandom r) =>
+        WithGroups(options, r) with
+        {
+            Operations = Math.Min(options.Operations, 10),
+            TransactionRate = r.Pick(0.2, 0.5),
+            WatchRate = 0,
+            ReadOnlyBatchRate = 0.7,
+            UnorderedRate = 0.3,
         };
 
     private static SimOptions WithGroups(SimOptions options, SimRandom r) =>

@@ -182,6 +182,12 @@ internal sealed record SimOptions
     /// <summary>Gets a value indicating whether the coordinators receive random reports of load and health.</summary>
     public bool DrawsHints { get; init; }
 
+    /// <summary>Gets the fraction of Redis pipelines that read all keys and write none.</summary>
+    public double ReadOnlyBatchRate { get; init; }
+
+    /// <summary>Gets the fraction of Redis connections whose user has opted out of ordering.</summary>
+    public double UnorderedRate { get; init; }
+
     /// <summary>Gets the fraction of Redis pipelines that are preceded by a WATCH command.</summary>
     public double WatchRate { get; init; }
 
@@ -439,7 +445,7 @@ internal sealed record SimOptions
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
         + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
-        + $"commitFaults={CommitFaultRate} mode={PreferredMode} hints={DrawsHints} "
+        + $"commitFaults={CommitFaultRate} mode={PreferredMode} hints={DrawsHints} reads={ReadOnlyBatchRate} unordered={UnorderedRate} "
         + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} {Trees} "
         + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} {Stream} pass={MinRecordsForRepairPass} {Cells}";
 }

@@ -1,0 +1,106 @@
+using Firecloud.Protocol.Coordinators.Origins;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>
+/// One attempt to take the records of a <see cref="SnapshotRead"/> from the cache in a single turn. It submits a get for each key
+/// that is not ready, which loads the key, expires it or waits for its writes. Another attempt follows those gets.
+/// </summary>
+internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first, PendingOperation pending) : IRequestOrigin
+{
+    private const int MaxWaits = 4;
+
+    private readonly Key[] _keys = pending.Request.Operation.SnapshotKeys!;
+    private List<Key>? _awaited;
+    private int _replyCount;
+    private bool _isDeclined;
+
+    /// <param name="anchor">The state of the request's own key, which holds the reply until the ballot is confirmed.</param>
+    public void Run(KeyState anchor)
+    {
+        var records = new Record[_keys.Length];
+        var bytes = 0L;
+        for (var i = 0; i < _keys.Length; i++)
+        {
+            var owner = context.Log.GetOwner(_keys[i]);
+            var state = owner.IsOpen ? owner.FindLoaded(_keys[i]) : null;
+            var record = state is null ? null : FindVisible(owner, state);
+            bytes += state is null ? context.LargeValues?.Get(_keys[i]) ?? 0 : (record ?? state.Latest!).Value?.Length ?? 0;
+            if (!context.Rules.Reads.AllowsSnapshot(owner.LogsCommits, record) || bytes > SnapshotRead.MaxBytes)
+            {
+                Decline();
+                return;
+            }
+            if (record is null)
+                (_awaited ??= []).Add(_keys[i]);
+            else if (pending.Request.SnapshotWaits == 0)
+                state!.CountAccess();
+            records[i] = record!;
+        }
+        if (_awaited is null)
+            context.DeferredReplies.Add(
+                anchor,
+                Record.None,
+                pending,
+                first.Replies.ForSnapshot(pending.Request, records),
+                confirmed: false
+            );
+        else
+            Wait(_awaited);
+    }
+
+    /// <summary>Handles the reply to one of the gets.</summary>
+    /// <returns>The request if it must be submitted again now, and otherwise null.</returns>
+    public PendingOperation? OnReply(Reply reply)
+    {
+        var key = _awaited![(int)reply.Id.Number];
+        // A commit ends within a round trip, but a lock can outlast the request.
+        var waitsForCommit =
+            reply.Status == ReplyStatus.Waiting && context.Log.GetOwner(key).FindLoaded(key)?.Latest!.Lock is null;
+        if (waitsForCommit || _isDeclined)
+            return null;
+        _isDeclined = reply.Status != ReplyStatus.Done;
+        _replyCount++;
+        if (!_isDeclined && _replyCount < _awaited.Count)
+            return null;
+        return pending with
+        {
+            Request = pending.Request with { SnapshotWaits = _isDeclined ? MaxWaits : pending.Request.SnapshotWaits + 1 },
+        };
+    }
+
+    // Returns the record that any other reader would receive at this instant, or null if that is uncertain.
+    private Record? FindVisible(ShardOwner owner, KeyState state)
+    {
+        var rules = context.Rules;
+        var record = rules.Reads.FindVisible(state.Latest!, state.BeforeUnsentWrites, state.IsCommitting, state.DecidedUpTo);
+        if (record is null or { ExpiresAt: 0 })
+            return record;
+        // The start of a lease is known only for the latest record.
+        var mayHaveExpired =
+            record == state.Latest
+                ? owner.IsExpired(state)
+                : record.LeaseMs > 0 || rules.Expiration.IsExpired(record, context.WallMs);
+        return mayHaveExpired ? null : record;
+    }
+
+    private void Wait(List<Key> keys)
+    {
+        for (var i = 0; i < keys.Count && !_isDeclined; i++)
+        {
+            var get = new Request(new RequestId(0, (ulong)i), keys[i], Operation.Get, 1, default, default, RequestMode.AsOwner);
+            if (pending.Request.SnapshotWaits >= MaxWaits || context.Calls.IsFull)
+                Decline();
+            else
+                context.Log.GetOwner(keys[i]).Submit(get with { PrincipalTag = pending.PrincipalTag }, this);
+        }
+    }
+
+    private void Decline()
+    {
+        _isDeclined = true;
+        context.Outbox.Reply(pending.Origin, first.Replies.ForSnapshot(pending.Request, records: null));
+    }
+}

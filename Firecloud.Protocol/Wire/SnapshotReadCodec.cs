@@ -1,0 +1,62 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Wire;
+
+/// <summary>
+/// Encodes a <see cref="SnapshotRead"/>. Its further keys are the value of a get, which a node of version 1.0 ignores. Only the
+/// reply to such a get has records, so neither needs a negotiated version.
+/// </summary>
+internal static class SnapshotReadCodec
+{
+    public static byte[] EncodeKeys(Key[] keys)
+    {
+        var writer = new ByteWriter(0, 0);
+        writer.WriteInt32(keys.Length - 1);
+        foreach (var key in keys.AsSpan(1))
+            writer.WriteKey(key);
+        return writer.ToArray();
+    }
+
+    public static Key[] DecodeKeys(Key first, byte[] value)
+    {
+        var reader = new ByteReader(value, 0, 0);
+        var keys = new Key[CheckCount(1 + reader.ReadCount(minItemBytes: 2))];
+        for (var i = 0; i < keys.Length; i++)
+            keys[i] = i == 0 ? first : reader.ReadKey();
+        return keys;
+    }
+
+    public static void Write(ByteWriter writer, Record[] records)
+    {
+        writer.WriteInt32(records.Length);
+        foreach (var record in records)
+        {
+            writer.WriteVersion(record.VisibleVersion);
+            writer.WriteOptionalBytes(record.Value);
+            ValueKindBits.WriteWithFlags(writer, record.ValueKind, 0);
+            writer.WriteExpiry(record.EffectiveExpiresAt, record.Value is null ? 0 : record.LeaseMs);
+        }
+    }
+
+    public static Record[] ReadRecords(ref ByteReader reader)
+    {
+        var records = new Record[CheckCount(reader.ReadCount(minItemBytes: 4))];
+        for (var i = 0; i < records.Length; i++)
+        {
+            records[i] = new Record
+            {
+                Version = reader.ReadVersion(),
+                Value = reader.ReadOptionalBytes(),
+                ValueKind = ValueKindBits.ReadAfterFlags(ref reader, reader.ReadByte()),
+                ExpiresAt = reader.ReadExpiry(out var leaseMs),
+                LeaseMs = leaseMs,
+            };
+        }
+        return records;
+    }
+
+    private static int CheckCount(int count) =>
+        count <= SnapshotRead.MaxKeys
+            ? count
+            : throw new MalformedBytesException($"A snapshot read has {count} keys, but the limit is {SnapshotRead.MaxKeys}.");
+}

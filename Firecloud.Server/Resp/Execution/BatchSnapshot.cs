@@ -1,0 +1,50 @@
+using System.Diagnostics;
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Limits;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>The <see cref="SnapshotRead"/> that serves all operations of a batch.</summary>
+internal sealed class BatchSnapshot(IClientContext client, List<RespRequest> requests, Operation read)
+    : PendingRequest(requests[0].Key, read, client.Server.Node.Settings.RequestTimeoutMs)
+{
+    private OperationResult _result;
+
+    /// <summary>Returns null if one request cannot read the keys of the commands.</summary>
+    public static BatchSnapshot? TryCreate(IClientContext client, List<CommandCall> calls)
+    {
+        List<RespRequest> requests = [.. calls.SelectMany(call => call.Requests)];
+        var read = SnapshotRead.TryCreate([.. requests.Select(request => request.Key)], client.Server.Node.Cells.Placement.Map);
+        return read is null ? null : new(client, requests, read) { Flow = client.Account.Flow, IsInternal = true };
+    }
+
+    /// <inheritdoc/>
+    public override void Complete(in OperationResult result)
+    {
+        _result = result;
+        client.Batch.OnCompleted(result);
+    }
+
+    /// <summary>Completes all commands, or none if they need a transaction or must wait for memory.</summary>
+    public void SetResults(List<CommandCall> calls, long maxBytes)
+    {
+        var bytes = _result.Records?.Sum(record => record.Value?.Length ?? 0) ?? 0;
+        var fits = bytes <= maxBytes && (bytes < Reservation.MinBytes || client.Account.Reservation.TryGrowTo(bytes));
+        if (!fits || SnapshotRead.IsDeclined(_result))
+            return;
+        for (var i = 0; i < requests.Count; i++)
+            requests[i].Result = SnapshotRead.GetResult(_result, i);
+        if (requests.Exists(request => CollectionOperation.NeedsTree(request.Operation, request.Result)))
+        {
+            requests.ForEach(request => request.Result = default);
+            return;
+        }
+        client.Batch.TryCharge(bytes);
+        calls.ForEach(_result.Kind == ResultKind.Done ? call => call.Result = ResultKind.Done : call => call.Fail(_result));
+        var completed = CompletedRequest.From(OperationKind.Get, _result, Stopwatch.GetElapsedTime(ReceivedTimestamp));
+        client.Server.Node.Report(new RequestReport([.. Enumerable.Repeat(completed, calls.Count)]));
+    }
+}

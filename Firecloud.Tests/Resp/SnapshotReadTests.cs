@@ -1,0 +1,41 @@
+using Firecloud.TestSupport.Clusters;
+using Xunit;
+
+namespace Firecloud.Tests.Resp;
+
+public sealed class SnapshotReadTests
+{
+    [Fact]
+    public async Task Batch_of_reads_is_one_request_and_falls_back_for_a_tree_or_large_values()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        var counters = cluster.Node(0).Counters;
+        await client.PipelineAsync(
+            ["SET", "text", "v", "EX", "1000"],
+            ["HSET", "hash", "f", "1"],
+            ["RPUSH", "list", "x"],
+            ["SETRANGE", "large", "600000", "x"]
+        );
+        string[][] reads =
+        [
+            ["MGET", "text", "absent", "hash"],
+            ["HMGET", "hash", "f"],
+            ["GET", "list"],
+            ["TYPE", "list"],
+            ["TTL", "hash"],
+            ["EXPIRETIME", "text"],
+            ["EXISTS", "text", "text", "absent"],
+        ];
+        var expected = (await client.PipelineAsync([.. reads, ["DEL", "absent"]]))[..^1];
+
+        const int Batches = 20;
+        var requestsBefore = counters.RequestsSubmitted;
+        for (var i = 0; i < Batches; i++)
+            Assert.Equal(expected, await client.PipelineAsync(reads));
+        Assert.InRange(counters.RequestsSubmitted - requestsBefore, Batches, (2 * Batches) - 1);
+
+        Assert.Equal([":1", ":1"], await client.PipelineAsync(["STRLEN", "text"], ["LLEN", "list"]));
+        Assert.Equal(":2", await client.ExecuteAsync("EXISTS", "text", "large"));
+    }
+}
