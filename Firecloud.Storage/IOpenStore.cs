@@ -64,7 +64,7 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// </summary>
     /// <param name="pacer">The pacer that limits the bulk work of the replica.</param>
     /// <param name="onFailure">A callback that is invoked once, on another thread, with the error that the scrub found.</param>
-    void StartScrub(Pacer pacer, Action<Exception> onFailure);
+    void StartScrub(BulkStepPacer pacer, Action<Exception> onFailure);
 
     /// <summary>
     /// Marks the store as untrustworthy, so that it is never used again, even after a restart. The caller may only dispose of the

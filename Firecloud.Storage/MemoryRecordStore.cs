@@ -207,7 +207,7 @@ internal sealed class MemoryRecordStore : IOpenStore
     public (long SizeBytes, long PendingCompactionBytes) GetSize() => (SizeBytes, 0);
 
     /// <inheritdoc/>
-    public void StartScrub(Pacer pacer, Action<Exception> onFailure) { }
+    public void StartScrub(BulkStepPacer pacer, Action<Exception> onFailure) { }
 
     /// <inheritdoc/>
     public void Abandon(string reason) { }

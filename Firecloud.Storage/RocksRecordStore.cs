@@ -376,14 +376,14 @@ internal sealed class RocksRecordStore : IOpenStore
     /// receives the first <see cref="StoreCorruptedException"/> or <see cref="StoreFailedException"/> and must not dispose of the
     /// store.
     /// </remarks>
-    public void StartScrub(Pacer pacer, Action<Exception> onFailure)
+    public void StartScrub(BulkStepPacer pacer, Action<Exception> onFailure)
     {
         if (_options.ScrubBytesPerSecond > 0)
             CreateScrub(pacer).Start(onFailure);
     }
 
     /// <summary>Creates the scrub without starting its thread, so that a test can run single steps.</summary>
-    internal RocksScrub CreateScrub(Pacer pacer)
+    internal RocksScrub CreateScrub(BulkStepPacer pacer)
     {
         Invariant.That(Scrub is null);
         return Scrub = new RocksScrub(EnsureUsable(_directory), _options, LargeValues, pacer);

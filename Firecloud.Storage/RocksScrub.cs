@@ -19,8 +19,12 @@ namespace Firecloud.Storage;
 /// <summary>
 /// Reads a store in the background to detect corruption. The scrub stops at the first error or when it is disposed.
 /// </summary>
-internal sealed class RocksScrub(RocksDirectory directory, RocksStoreOptions options, LargeValueSizes largeValues, Pacer pacer)
-    : IDisposable
+internal sealed class RocksScrub(
+    RocksDirectory directory,
+    RocksStoreOptions options,
+    LargeValueSizes largeValues,
+    BulkStepPacer pacer
+) : IDisposable
 {
     private const int StepBytes = 512 << 10;
 

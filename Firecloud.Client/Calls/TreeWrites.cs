@@ -141,7 +141,7 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
         }
     }
 
-    private sealed class Write(ClientCall call, TreeKeys treeKeys) : GroupCommand
+    private sealed class Write(ClientCall call, TreeKeys treeKeys) : AtomicCommand
     {
         public OperationResult Evaluated { get; private set; }
 

@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Replicas;
 /// <summary>Decides when a replica runs a step of bulk work, and which task runs. The tasks take turns.</summary>
 /// <param name="replica">The replica, whose disk space and voting state determine which tasks may run.</param>
 /// <param name="pacer">The throttle that limits the time spent on bulk work.</param>
-internal sealed class BulkScheduler(Replica replica, Pacer pacer)
+internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
 {
     // The maximum number of steps during one disk sync, which bounds the memory used by unsynced changes.
     private const int MaxStepsPerSync = 4;

@@ -78,7 +78,7 @@ internal sealed class Replica
         _limits = limits;
         _random = random;
         _rules = rules ?? Rules.Protocol;
-        Pacer = new Pacer(limits.NowMicros);
+        Pacer = new BulkStepPacer(limits.NowMicros);
         _bulk = new BulkScheduler(this, Pacer);
         _refreshScanner = new RefreshScanner(store, self, limits, SendToCoordinator);
         _changeLog = new ChangeLog(random, self, limits.ChangeLog);
@@ -132,7 +132,7 @@ internal sealed class Replica
     public bool HasDueBulkStep => _bulk.HasDueStep;
 
     /// <summary>Gets the throttle for this replica's bulk work, such as recovery and repair.</summary>
-    public Pacer Pacer { get; }
+    public BulkStepPacer Pacer { get; }
 
     /// <summary>Gets the snapshots of the running backups. They are kept across epoch changes.</summary>
     public SnapshotServer Snapshots { get; }

@@ -36,7 +36,7 @@ internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntrop
     /// <summary>Gets the size limits of the change log and of its responses.</summary>
     public ChangeLogLimits ChangeLog { get; init; } = new();
 
-    /// <summary>Gets the clock of the <see cref="Pacer"/>, in microseconds.</summary>
+    /// <summary>Gets the clock of the <see cref="BulkStepPacer"/>, in microseconds.</summary>
     public Func<long> NowMicros { get; init; } = () => 0;
 }
 

@@ -56,7 +56,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     private bool _hasTimedOut;
 
     // The state of the current transaction.
-    private readonly List<(Pipeline Pipeline, GroupCommand Command)> _batch = [];
+    private readonly List<(Pipeline Pipeline, AtomicCommand Command)> _batch = [];
     private OperationResult? _result;
     private TransactionAttempt? _lastAttempt;
     private bool _mustRunAlone; // The first command must start again in a transaction of its own.
@@ -78,12 +78,12 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     /// Gets the command that the host must evaluate in <see cref="Phase.Evaluation"/>. A command can be evaluated several times,
     /// even against states that never existed, so an evaluation must change nothing but the working copy of the keys.
     /// </summary>
-    public (Pipeline Pipeline, GroupCommand Command) Current { get; private set; }
+    public (Pipeline Pipeline, AtomicCommand Command) Current { get; private set; }
 
     /// <summary>
     /// Gets the committed commands whose Pub/Sub messages the host must deliver in <see cref="Phase.Publication"/>.
     /// </summary>
-    public IEnumerable<GroupCommand> Publishers =>
+    public IEnumerable<AtomicCommand> Publishers =>
         _batch
             .Select(entry => entry.Command)
             .Where(command => command is { Publishes: true, Abort: null, IsDeferred: false, Result: null })
@@ -141,7 +141,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         }
     }
 
-    private static bool NeedsTransaction(GroupCommand command) =>
+    private static bool NeedsTransaction(AtomicCommand command) =>
         command is { Publishes: true } or { NeedsLock: true } or { UndeclaredKeys: not null };
 
     // Completes the pipelines that cannot continue, and selects the commands of the next transaction.
@@ -194,7 +194,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     }
 
     // The error names the command's cells, because the earlier commands may have been waiting for a failed one among them.
-    private OperationResult CreateQueueTimeout(GroupCommand command, long waitedMs)
+    private OperationResult CreateQueueTimeout(AtomicCommand command, long waitedMs)
     {
         var cells = context.MultiCellMap is { } map ? command.Keys.Select(use => map.Locate(use.Key).Cell).Distinct() : [];
         var location = cells.Any() ? $" in cell {string.Join(" or cell ", cells.Order())}" : "";
@@ -379,7 +379,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         return _absentPages.Add(page);
     }
 
-    private IEnumerable<GroupCommand> GetRemainingCommands() =>
+    private IEnumerable<AtomicCommand> GetRemainingCommands() =>
         _batch.Select(entry => entry.Command).SkipWhile(command => command != Current.Command);
 
     private void SetResults(in OperationResult result)
@@ -456,7 +456,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
 
     // Returns a retryable refusal for a read-only command whose transaction has an unknown outcome. The command's own result must
     // not be returned, because it may reflect writes that never take effect.
-    private static OperationResult GetResultWithoutWrites(GroupCommand command) =>
+    private static OperationResult GetResultWithoutWrites(AtomicCommand command) =>
         OperationResult.Refused(
             RefusalCode.TimedOut,
             "The command was executed together with a write whose outcome is unknown. It had no effect, so it is safe to retry."

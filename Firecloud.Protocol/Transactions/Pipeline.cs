@@ -5,12 +5,12 @@ namespace Firecloud.Protocol.Transactions;
 /// <summary>Consecutive commands of one connection, which take effect in their order.</summary>
 /// <param name="commands">The commands. The list must not change until the pipeline has completed.</param>
 /// <param name="priority">The result of <see cref="TransactionContext.CreatePriority"/>.</param>
-internal abstract class Pipeline(IReadOnlyList<GroupCommand> commands, long priority)
+internal abstract class Pipeline(IReadOnlyList<AtomicCommand> commands, long priority)
 {
-    private volatile IReadOnlyList<GroupCommand> _commands = commands;
+    private volatile IReadOnlyList<AtomicCommand> _commands = commands;
 
     /// <summary>Gets the commands, or an empty list if the pipeline has been canceled.</summary>
-    public IReadOnlyList<GroupCommand> Commands => _commands;
+    public IReadOnlyList<AtomicCommand> Commands => _commands;
 
     public long Priority => priority;
 

@@ -85,7 +85,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     internal CollectionRefusedException? TreeFailure { get; private set; }
 
     /// <summary>Gets or sets the current command and the commands that follow it.</summary>
-    internal IEnumerable<GroupCommand> RemainingCommands { get; set; } = [];
+    internal IEnumerable<AtomicCommand> RemainingCommands { get; set; } = [];
 
     /// <inheritdoc cref="TreeEvaluator.WaitedMs"/>
     internal long WaitedMs => _trees?.WaitedMs ?? 0;
@@ -215,7 +215,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// Adds a command's keys and assigns the command to a transaction part. Returns false if the command must wait for the next
     /// transaction.
     /// </summary>
-    internal bool TryDeclare(GroupCommand command)
+    internal bool TryDeclare(AtomicCommand command)
     {
         var selected = _map is null ? TransactionPart.Whole : SelectPart(command, _map);
         if (selected is not { } part)
@@ -301,7 +301,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     }
 
     /// <summary>Sets the savepoint for the next command.</summary>
-    internal void BeginCommand(GroupCommand command)
+    internal void BeginCommand(AtomicCommand command)
     {
         _part = command.Part;
         CrossesParts = false;
@@ -373,7 +373,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
 
     // Returns the transaction part for a command, or null if none fits. Commands that share a key must commit together, and the
     // commit slot must be in a cell that stores one of the command's keys.
-    private int? SelectPart(GroupCommand command, ClusterMap map)
+    private int? SelectPart(AtomicCommand command, ClusterMap map)
     {
         if (command.Keys.Count == 0)
         {

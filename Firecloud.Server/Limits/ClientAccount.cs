@@ -76,7 +76,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     public Action? OnEvicted { get; set; }
 
     /// <summary>Gets the client's memory reservation for the values that are being read or sent.</summary>
-    public Reservation Reservation => field ??= new Reservation(this, budget.Pool);
+    public MemoryReservation Reservation => field ??= new MemoryReservation(this, budget.Pool);
 
     /// <summary>Gets the total size of the client's buffers in bytes, or 0 if the client was evicted or has ended.</summary>
     public long Usage => _isClosed ? 0 : Math.Max(0, Volatile.Read(ref _usage));

@@ -92,7 +92,7 @@ public sealed class FairSemaphoreTests
     [Fact]
     public async Task Memory_reservation_blocks_only_its_own_principal_and_is_revoked_when_its_client_stalls()
     {
-        var pool = Reservation.CreatePool(100, _time);
+        var pool = MemoryReservation.CreatePool(100, _time);
         var held = new ClientAccount(CreateBudget(pool), IPAddress.Loopback, "greedy").Reservation;
         Assert.True(await held.TryAddAsync(50));
         var waiting = AcquireAsync(pool, "greedy", 50);
@@ -110,7 +110,7 @@ public sealed class FairSemaphoreTests
     [Fact]
     public async Task Reservation_is_returned_to_its_original_principal_after_a_login()
     {
-        var pool = Reservation.CreatePool(100, _time);
+        var pool = MemoryReservation.CreatePool(100, _time);
         var account = new ClientAccount(CreateBudget(pool), IPAddress.Loopback, "ann");
         Assert.True(await account.Reservation.TryReplaceAsync(1000));
         account.ChangeUser("bob");

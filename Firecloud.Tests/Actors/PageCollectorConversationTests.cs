@@ -253,7 +253,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
             while (_messages.TryDequeue(out var message))
             {
                 _queries += message is StoreQuery ? 1 : 0;
-                (message as StoreQuery)?.Run(Store, new Pacer(() => 0));
+                (message as StoreQuery)?.Run(Store, new BulkStepPacer(() => 0));
                 (message as List<PendingRequest>)?.ForEach(Execute);
             }
         }

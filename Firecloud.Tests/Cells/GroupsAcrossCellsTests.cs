@@ -62,7 +62,7 @@ public sealed class GroupsAcrossCellsTests
     }
 
     private sealed class TestPipeline(params Key[] keys)
-        : Pipeline([.. keys.Select((key, i) => new GroupCommand { Keys = { new KeyUse(key, i % 2 == 0, true) } })], priority: 1)
+        : Pipeline([.. keys.Select((key, i) => new AtomicCommand { Keys = { new KeyUse(key, i % 2 == 0, true) } })], priority: 1)
     {
         public override void Complete() { }
     }

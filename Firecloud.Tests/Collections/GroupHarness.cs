@@ -133,7 +133,7 @@ internal sealed class GroupHarness
         };
     }
 
-    private sealed class Command : GroupCommand
+    private sealed class Command : AtomicCommand
     {
         public Command((Key Key, Operation Operation)[] operations)
         {
@@ -146,7 +146,7 @@ internal sealed class GroupHarness
         public OperationResult Last { get; set; }
     }
 
-    private sealed class TestPipeline(GroupCommand[] commands, long maxReadBytes) : Pipeline(commands, 1)
+    private sealed class TestPipeline(AtomicCommand[] commands, long maxReadBytes) : Pipeline(commands, 1)
     {
         public override OperationResult? ChargeReads(long bytes) =>
             bytes > maxReadBytes ? OperationResult.Refused(RefusalCode.BadRequest, "The values are too large.") : null;

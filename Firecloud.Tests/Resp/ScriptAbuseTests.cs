@@ -150,7 +150,7 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
         [MethodImpl(MethodImplOptions.NoInlining)]
         static Pipeline CreatePipeline(out WeakReference command)
         {
-            var created = new GroupCommand { Keys = { new KeyUse(new Key("k"), MayWrite: true, NeedsValue: true) } };
+            var created = new AtomicCommand { Keys = { new KeyUse(new Key("k"), MayWrite: true, NeedsValue: true) } };
             command = new WeakReference(created);
             return new IdlePipeline(created);
         }
@@ -161,7 +161,7 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
     private static string GetRefusal(string script) =>
         Assert.Throws<ScriptStoppedException>(() => Script.Parse(Encoding.ASCII.GetBytes(script))).Message;
 
-    private sealed class IdlePipeline(GroupCommand command) : Pipeline([command], priority: 1)
+    private sealed class IdlePipeline(AtomicCommand command) : Pipeline([command], priority: 1)
     {
         public override void Complete() => Assert.Fail("The pipeline has not run.");
     }

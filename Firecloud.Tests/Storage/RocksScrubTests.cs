@@ -15,7 +15,7 @@ public sealed class RocksScrubTests : IDisposable
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromMinutes(1);
     private readonly StoreFixture _fixture = new();
 
-    private static Pacer IdlePacer => new(() => 0);
+    private static BulkStepPacer IdlePacer => new(() => 0);
 
     public void Dispose() => _fixture.Dispose();
 

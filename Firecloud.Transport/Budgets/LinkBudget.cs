@@ -3,7 +3,7 @@
 namespace Firecloud.Transport.Budgets;
 
 /// <param name="budgets">The shared client budget, or null if no secrets are configured and clients cannot be identified.</param>
-internal sealed class LinkBudget(ClientBudgets? budgets)
+internal sealed class LinkBudget(PeerMemoryLimit? budgets)
 {
     private ClientGroup? _group;
     private SessionAccount? _account;
@@ -41,7 +41,7 @@ internal sealed class LinkBudget(ClientBudgets? budgets)
         if (!isClient || budgets is null || _group is not { } group)
             return;
         _account = new SessionAccount(budgets, group);
-        _account.TryReserve(ClientBudgets.SessionBytes);
+        _account.TryReserve(PeerMemoryLimit.SessionBytes);
     }
 
     /// <summary>Releases the memory budget that a session had reserved. Call this method when the session ends.</summary>

@@ -152,7 +152,7 @@ internal sealed class HandshakeListener(UdpNode node)
         if (secret is { IsClientSecret: true })
         {
             group = node.Clients!.GetOrAddGroup(secret.Owner, key.Machine);
-            if (!group.TryAcquireHandshake(nowUs) || !node.Clients.CanReserve(group, ClientBudgets.SessionBytes))
+            if (!group.TryAcquireHandshake(nowUs) || !node.Clients.CanReserve(group, PeerMemoryLimit.SessionBytes))
                 return;
         }
         node.Links.GetOrCreate(key.ToEndPoint(), group)?.OnHello(hello, secret, nowUs, via);

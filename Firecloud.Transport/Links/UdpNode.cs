@@ -55,7 +55,7 @@ internal sealed class UdpNode
         LocalEndPoint = _socket.Local;
         LocalAddress = new Address(TransportConstants.Scheme, system.Name, settings.Hostname, LocalEndPoint.Port);
         Rejections = new RejectionTracker(log, settings.Ring is not null);
-        Clients = settings.Ring is null ? null : new ClientBudgets(settings.ClientBufferBytes);
+        Clients = settings.Ring is null ? null : new PeerMemoryLimit(settings.ClientBufferBytes);
         Peers = PeerDirectory.For(system);
         FastPath = FrameFastPath.For(system);
         if (settings.FastPath)
@@ -129,7 +129,7 @@ internal sealed class UdpNode
     /// <summary>
     /// Gets the memory budget of the clients, or null if no secret is configured and clients cannot be identified.
     /// </summary>
-    public ClientBudgets? Clients { get; }
+    public PeerMemoryLimit? Clients { get; }
 
     /// <summary>Gets the directory of the peers that have a session.</summary>
     public PeerDirectory Peers { get; }

@@ -193,7 +193,7 @@ internal sealed class AssociationTable
 
     // Checks the association limit and reserves the memory of one association from the client budget.
     private bool TryReserveAssociation() =>
-        _all.Count < _settings.MaxAssociations && _settings.Account?.TryReserve(ClientBudgets.AssociationBytes) != false;
+        _all.Count < _settings.MaxAssociations && _settings.Account?.TryReserve(PeerMemoryLimit.AssociationBytes) != false;
 
     private Association Add(long id, AssociationState state, long nowUs)
     {
@@ -212,7 +212,7 @@ internal sealed class AssociationTable
         association.State = AssociationState.Closed;
         association.Sender.Abandon();
         association.Receiver.Release();
-        _settings.Account?.Release(ClientBudgets.AssociationBytes);
+        _settings.Account?.Release(PeerMemoryLimit.AssociationBytes);
         _byId.Remove(association.Id);
         _all.Remove(association);
     }

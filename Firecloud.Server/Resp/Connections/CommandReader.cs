@@ -16,8 +16,8 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
     private const int MaxUnreservedCommands = 32;
 
     private readonly RespParser _parser = new(server.Settings.MaxQueryBytes, CommandTable.SizeRule);
-    private readonly Reservation _largeCommand = new(account, server.InputReservations);
-    private readonly Reservation _longPipeline = new(account, server.CommandReservations);
+    private readonly MemoryReservation _largeCommand = new(account, server.InputReservations);
+    private readonly MemoryReservation _longPipeline = new(account, server.CommandReservations);
     private long _chargedBytes;
     private long _unparsedBytes;
 
@@ -40,7 +40,7 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
         await account.PayDebtAsync();
         // A command that exceeds the whole memory limit gets no reservation, because its connection is evicted in any case.
         var bytes = _parser.ExpectedBytes;
-        if (bytes < Reservation.MinBytes || bytes > server.Settings.MemoryBytes || _largeCommand.IsActive)
+        if (bytes < MemoryReservation.MinBytes || bytes > server.Settings.MemoryBytes || _largeCommand.IsActive)
             return;
         try
         {

@@ -75,8 +75,8 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         MaxClients = limits.Clients;
         Limiter = new ConnectionLimiter(limits);
         // Cap the pool at 16 MiB. Admitting more large commands would only make them queue later and lengthen GC pauses.
-        InputReservations = Reservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
-        CommandReservations = Reservation.CreatePool(4L * settings.MaxPipeline, Time);
+        InputReservations = MemoryReservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
+        CommandReservations = MemoryReservation.CreatePool(4L * settings.MaxPipeline, Time);
         Switchover = new Switchover(this);
         _tls = tls;
         _sentinelChannels = new ChannelHub(Work, node.Counters) { AnnouncedChannels = SentinelCommands.Channels };

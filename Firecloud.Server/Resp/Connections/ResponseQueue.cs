@@ -107,7 +107,7 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
         step.End(writer.BytesWritten - writtenBefore);
         // Penalize a large command that failed with a client error, because receiving it wasted processor time.
         if (writer.FirstError is { } error && (call.IsRejected || error.StartsWith("ERR", StringComparison.Ordinal)))
-            call.Account.ChargeRejectedInput(call.GetSize() is >= Reservation.MinBytes and var bytes ? bytes : 0);
+            call.Account.ChargeRejectedInput(call.GetSize() is >= MemoryReservation.MinBytes and var bytes ? bytes : 0);
         CommandAudit.Log(call, writer.FirstError);
         connection.Meter.Record(call, isFailure: writer.FirstError is not null);
     }

@@ -32,7 +32,7 @@ internal sealed class BatchSnapshot(IClientContext client, List<RespRequest> req
     public void SetResults(List<CommandCall> calls, long maxBytes)
     {
         var bytes = _result.Records?.Sum(record => record.Value?.Length ?? 0) ?? 0;
-        var fits = bytes <= maxBytes && (bytes < Reservation.MinBytes || client.Account.Reservation.TryGrowTo(bytes));
+        var fits = bytes <= maxBytes && (bytes < MemoryReservation.MinBytes || client.Account.Reservation.TryGrowTo(bytes));
         if (!fits || SnapshotRead.IsDeclined(_result))
             return;
         for (var i = 0; i < requests.Count; i++)

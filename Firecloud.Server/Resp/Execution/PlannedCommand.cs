@@ -94,7 +94,7 @@ internal sealed class PlannedCommand : StoreCommand
             hasDependentWrite |= request.CreateOperation is not null;
             // Reserve memory for the results so far, because they are retained while the command waits to continue.
             var heldBytes = (Call.IsLong ? valueBytes : 0) + workspace.SelectedBytes - selectedBefore;
-            if (heldBytes >= Reservation.MinBytes && !pipeline.AdmitIntermediate(heldBytes))
+            if (heldBytes >= MemoryReservation.MinBytes && !pipeline.AdmitIntermediate(heldBytes))
                 return 0;
             request = request.Next;
         }

@@ -87,7 +87,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     {
         if (_sampleCount > 0)
             _hotEdit ??= Server.HotCollections.BeginEdit(_sampledKey);
-        if (!Order.IsLoneDirect(_calls) || _expectedBytes >= Reservation.MinBytes)
+        if (!Order.IsLoneDirect(_calls) || _expectedBytes >= MemoryReservation.MinBytes)
             return _calls.Count == 0 ? default : new(RunInStepsAsync());
         var only = _calls[0];
         AddDirect(only);
@@ -165,7 +165,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         Order.OnDirectCompleted(result);
         if (Interlocked.Decrement(ref _pendingCount) > 0)
             return;
-        var isSmall = _operationCount <= MaxSmallCount && Bytes < Reservation.MinBytes;
+        var isSmall = _operationCount <= MaxSmallCount && Bytes < MemoryReservation.MinBytes;
         var scheduler = isSmall ? smallBatchScheduler : PipeScheduler.ThreadPool;
         scheduler.Schedule(static done => ((TaskCompletionSource)done!).TrySetResult(), _completion);
     }
@@ -305,7 +305,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     }
 
     private async ValueTask<OperationResult?> ReserveAsync(long bytes) =>
-        bytes < Reservation.MinBytes || await client.Account.Reservation.TryReplaceAsync(bytes)
+        bytes < MemoryReservation.MinBytes || await client.Account.Reservation.TryReplaceAsync(bytes)
             ? null
             : OperationResult.Refused(RefusalCode.Busy, RespErrors.NoMemoryReason);
 

@@ -151,7 +151,7 @@ internal sealed class RespPipeline : Pipeline
                 otherBytes + bytes,
                 command.Keys is [var only] ? only.Key : default(Key?)
             );
-        else if (bytes >= Reservation.MinBytes && bytes > ReservedBytes)
+        else if (bytes >= MemoryReservation.MinBytes && bytes > ReservedBytes)
             // At least double the reservation, so that a response that keeps growing rarely has to wait for memory.
             Reserve(command, Math.Min(MaxBytes, Math.Max(2 * ReservedBytes, otherBytes + expectedBytes)));
         return command is { Abort: null, IsDeferred: false };

@@ -31,10 +31,10 @@ internal abstract class ServerContext
         Log = Logging.GetLogger(system, "resp");
         Warnings = new ClientWarnings(Log, time);
         Work = new FairWorkQueue(node.Contention, system.Time());
-        var output = Reservation.CreatePool(Settings.MemoryBytes / 4, time);
+        var output = MemoryReservation.CreatePool(Settings.MemoryBytes / 4, time);
         var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
         Budget = new ClientBudget(Work, new MemoryLimit(Settings.MemoryBytes), output, timeout, time);
-        PublishReservations = Reservation.CreatePool(Math.Min(Settings.MemoryBytes / 4, 8 << 20), time);
+        PublishReservations = MemoryReservation.CreatePool(Math.Min(Settings.MemoryBytes / 4, 8 << 20), time);
         Channels = new ChannelHub(Work, node.Counters);
         ScanAnchors = new ScanAnchors(node);
         Groups = new GroupExecutor(this);

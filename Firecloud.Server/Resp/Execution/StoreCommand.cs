@@ -6,7 +6,7 @@ namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>A command, a script or an EXEC that can be evaluated as part of a transaction.</summary>
 /// <param name="call">The command that the client has sent.</param>
-internal abstract class StoreCommand(CommandCall call) : GroupCommand
+internal abstract class StoreCommand(CommandCall call) : AtomicCommand
 {
     public CommandCall Call => call;
 
@@ -28,7 +28,7 @@ internal abstract class StoreCommand(CommandCall call) : GroupCommand
     /// <summary>Gets the response of the latest evaluation.</summary>
     public abstract ResponseWriter Response { get; }
 
-    /// <summary>Evaluates the command, and sets <see cref="Response"/> and <see cref="GroupCommand.Publishes"/>.</summary>
+    /// <summary>Evaluates the command, and sets <see cref="Response"/> and <see cref="AtomicCommand.Publishes"/>.</summary>
     /// <param name="workspace">The transaction's local copy of the keys.</param>
     /// <param name="pipeline">The pipeline that limits the size of the response.</param>
     /// <returns>The number of bytes that the response retains.</returns>

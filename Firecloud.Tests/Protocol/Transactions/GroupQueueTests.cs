@@ -41,12 +41,12 @@ public sealed class GroupQueueTests
 
     private CommandGroup? Add(string prefix, int keyCount)
     {
-        var command = new GroupCommand();
+        var command = new AtomicCommand();
         command.Keys.AddRange(Enumerable.Range(0, keyCount).Select(i => new KeyUse(new Key($"{prefix}{i}"), true, false)));
         return _queue.Add(new TestPipeline(command));
     }
 
-    private sealed class TestPipeline(GroupCommand command) : Pipeline([command], 1)
+    private sealed class TestPipeline(AtomicCommand command) : Pipeline([command], 1)
     {
         public override void Complete() { }
     }

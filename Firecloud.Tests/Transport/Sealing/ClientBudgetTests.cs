@@ -19,7 +19,7 @@ public class ClientBudgetTests
     [Fact]
     public void Other_clients_still_get_a_fair_share_of_memory_after_one_client_exhausts_the_limit()
     {
-        var budgets = new ClientBudgets(limitBytes: 1_000);
+        var budgets = new PeerMemoryLimit(limitBytes: 1_000);
         var owners = Enumerable.Range(0, 2).Select(i => new KeyOwner($"c{i}", isClient: true)).ToArray();
         var (greedy, modest, other) = (
             budgets.GetOrAddGroup(owners[0], 1),
@@ -55,7 +55,7 @@ public class ClientBudgetTests
     [Fact]
     public void SessionAccount_releases_all_bytes_when_closed_and_rejects_later_reservations()
     {
-        var budgets = new ClientBudgets(limitBytes: 1_000);
+        var budgets = new PeerMemoryLimit(limitBytes: 1_000);
         var group = budgets.GetOrAddGroup(new KeyOwner("c", isClient: true), 1);
         var account = new SessionAccount(budgets, group);
         Assert.True(account.TryReserve(900));
@@ -73,7 +73,7 @@ public class ClientBudgetTests
     public void StreamReceiver_reserves_memory_for_received_bytes_and_not_for_the_announced_length()
     {
         const int Length = 4 << 20;
-        var budgets = new ClientBudgets(limitBytes: 1 << 30);
+        var budgets = new PeerMemoryLimit(limitBytes: 1 << 30);
         var account = new SessionAccount(budgets, budgets.GetOrAddGroup(new KeyOwner("c", isClient: true), 1));
         var receiver = new StreamReceiver(2 << 20, Length, new ReceiveSlab(), account);
         var completed = new List<ReadOnlyMemory<byte>>();
@@ -103,7 +103,7 @@ public class ClientBudgetTests
     [InlineData(100_000, 200_000, false)]
     public void StreamReceiver_rejects_out_of_order_data_that_exceeds_the_client_budget(int limit, int bytes, bool fits)
     {
-        var budgets = new ClientBudgets(limit);
+        var budgets = new PeerMemoryLimit(limit);
         var account = new SessionAccount(budgets, budgets.GetOrAddGroup(new KeyOwner("c", isClient: true), 1));
         var receiver = new StreamReceiver(2 << 20, 4 << 20, new ReceiveSlab(), account);
         Assert.Equal(fits, receiver.TryReceive(bytes, new byte[100], []));
@@ -241,6 +241,6 @@ public class ClientBudgetTests
         await using var client = UdpSystem.Start(hocon: ClientSecretTests.ClientHocon(TestSecrets.Old));
         await ClientSecretTests.AssertServed(client, node);
         Assert.InRange((await node.GetPeerStatistics(client)).Associations, 1, 2);
-        Assert.True((await node.Statistics()).ClientBytes >= ClientBudgets.SessionBytes + ClientBudgets.AssociationBytes);
+        Assert.True((await node.Statistics()).ClientBytes >= PeerMemoryLimit.SessionBytes + PeerMemoryLimit.AssociationBytes);
     }
 }

@@ -23,12 +23,12 @@ internal static class AbuseBench
     private const int PreloadBatchSize = 200;
 
     private static readonly TimeSpan MaxSettleTime = TimeSpan.FromSeconds(2);
-    private static readonly Contender Nodes = new("Firecloud", async _ => await SharedCluster.StartAsync(PreloadAsync));
+    private static readonly Contender Nodes = new("Firecloud", async _ => await MultiUserCluster.StartAsync(PreloadAsync));
 
     // Each attack has its own stage number, so that all its runs finish before the next attack starts.
     private static IEnumerable<Row> CreateRows(Attack attack, int stage)
     {
-        var metric = Metric.Create<SharedCluster>(attack.Name, Nodes, (cluster, time) => MeasureAsync(cluster, attack, time));
+        var metric = Metric.Create<MultiUserCluster>(attack.Name, Nodes, (cluster, time) => MeasureAsync(cluster, attack, time));
         metric = metric with { Stage = stage };
         foreach (var probe in attack.Probes)
             yield return new Row(attack.Name, metric[Attacked(probe)], metric[Quiet(probe)]) { Max = MaxLatencyRatio };
@@ -36,14 +36,14 @@ internal static class AbuseBench
             yield return new Row(attack.Name, metric[Guesses]) { Max = MaxGuessesPerSecond, AppliesToEveryRound = true };
         yield return Row.Check(attack.Name, metric[Sample.Failures]);
         yield return Row.Check(attack.Name, metric[Unclear]);
-        yield return Row.Check(attack.Name, metric[SharedCluster.Exits]);
+        yield return Row.Check(attack.Name, metric[MultiUserCluster.Exits]);
     }
 
     private static string Attacked(Probe probe) => $"p99 of {probe.Name}, ms";
 
     private static string Quiet(Probe probe) => $"{probe.Name} without the attack";
 
-    private static async Task<Sample> MeasureAsync(SharedCluster cluster, Attack attack, TimeSpan time)
+    private static async Task<Sample> MeasureAsync(MultiUserCluster cluster, Attack attack, TimeSpan time)
     {
         // Log in as each user first, so that the node has cached the verified passwords, as it would have for active users.
         foreach (var user in User.All)
@@ -68,7 +68,7 @@ internal static class AbuseBench
         {
             [Sample.Failures] = with.Concat(without).Sum(run => run.Failures.Total),
             [Unclear] = attacker.Outcomes[OutcomeCounts.Unknown] + attacker.Outcomes[OutcomeCounts.NoQuorum],
-            [SharedCluster.Exits] = await cluster.RestartExitedNodesAsync(),
+            [MultiUserCluster.Exits] = await cluster.RestartExitedNodesAsync(),
         };
         if (attacker.RuledOutPasswords is { } ruledOut)
             sample[Guesses] = ruledOut / seconds;
@@ -93,14 +93,14 @@ internal static class AbuseBench
             Task.WhenAll(victims.Select(victim => victim.MeasureAsync(duration)));
     }
 
-    private static async Task<bool> CanLogInAsync(SharedCluster cluster, User user)
+    private static async Task<bool> CanLogInAsync(MultiUserCluster cluster, User user)
     {
         using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(10));
         await using var client = await cluster.LogInAsync(Attacker.Node, user, timeout.Token);
         return true;
     }
 
-    private static async Task PreloadAsync(SharedCluster cluster)
+    private static async Task PreloadAsync(MultiUserCluster cluster)
     {
         var loader = new Attacker(cluster, CancellationToken.None);
         await using var client = await loader.LogInAsync(User.Victim);

@@ -8,7 +8,7 @@ namespace Firecloud.Bench.Fairness;
 /// <summary>Repeats the requests of one attack until it is stopped, regardless of errors and closed connections.</summary>
 /// <param name="cluster">The cluster under attack.</param>
 /// <param name="stop">The token that ends the attack.</param>
-internal sealed class Attacker(SharedCluster cluster, CancellationToken stop)
+internal sealed class Attacker(MultiUserCluster cluster, CancellationToken stop)
 {
     /// <summary>The index of the node that receives the attack.</summary>
     public const int Node = 0;

@@ -62,7 +62,7 @@ internal static class OverloadBench
         new("library-1MiB", Large, cluster => new LibraryPuts(cluster)),
     ];
 
-    private static readonly Contender Nodes = new("Firecloud", async _ => await SharedCluster.StartAsync());
+    private static readonly Contender Nodes = new("Firecloud", async _ => await MultiUserCluster.StartAsync());
 
     public static Suite Suite { get; } =
         new(
@@ -74,18 +74,20 @@ internal static class OverloadBench
 
     private static Row[] CreateRows(Case current, int stage)
     {
-        var metric = Metric.Create<SharedCluster>(current.Name, Nodes, (cluster, time) => MeasureAsync(cluster, current, time));
+        var metric = Metric.Create<MultiUserCluster>(current.Name, Nodes, (cluster, time) =>
+            MeasureAsync(cluster, current, time)
+        );
         metric = metric with { Stage = stage };
         return
         [
             new(current.Name, metric[Sample.PerSecond], metric[Peak]) { Min = MinGoodputRatio },
             new(current.Name, metric[Offered], metric[Peak]),
             Row.Check(current.Name, metric[Unclear]),
-            Row.Check(current.Name, metric[SharedCluster.Exits]),
+            Row.Check(current.Name, metric[MultiUserCluster.Exits]),
         ];
     }
 
-    private static async Task<Sample> MeasureAsync(SharedCluster cluster, Case current, TimeSpan time)
+    private static async Task<Sample> MeasureAsync(MultiUserCluster cluster, Case current, TimeSpan time)
     {
         await using var store = current.Connect(cluster);
         var (outcomes, exits, seed) = (new OutcomeCounts(), 0, Random.Shared.Next(1 << 30));
@@ -107,7 +109,7 @@ internal static class OverloadBench
             [Offered] = overload.OfferedPerSecond,
             // A put that loses its connection has an unknown outcome too.
             [Unclear] = outcomes[OutcomeCounts.Unknown] + outcomes[OutcomeCounts.NoQuorum] + outcomes[OutcomeCounts.Closed],
-            [SharedCluster.Exits] = exits,
+            [MultiUserCluster.Exits] = exits,
             ["closed connections"] = (store as RespPuts)?.ClosedConnections ?? 0,
             ["cores of the load generator"] = overload.ClientCpu * overload.PerSecond / 1e6,
         };
@@ -125,5 +127,5 @@ internal static class OverloadBench
     /// <param name="Overload">The open-loop workload, which allows at least ten times the concurrency of any candidate.</param>
     private sealed record ValueSize(Workload[] Candidates, Workload Overload);
 
-    private sealed record Case(string Name, ValueSize Size, Func<SharedCluster, IBenchmarkStore> Connect);
+    private sealed record Case(string Name, ValueSize Size, Func<MultiUserCluster, IBenchmarkStore> Connect);
 }

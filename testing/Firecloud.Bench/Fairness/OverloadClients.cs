@@ -11,7 +11,7 @@ using Firecloud.TestSupport.Processes;
 namespace Firecloud.Bench.Fairness;
 
 /// <summary>Sends puts through four .NET clients with default options.</summary>
-internal sealed class LibraryPuts(SharedCluster cluster) : IBenchmarkStore
+internal sealed class LibraryPuts(MultiUserCluster cluster) : IBenchmarkStore
 {
     private const int Clients = 4;
 
@@ -57,7 +57,7 @@ internal sealed class LibraryPuts(SharedCluster cluster) : IBenchmarkStore
 }
 
 /// <summary>Sends puts over the Redis protocol, with the connections distributed over all nodes.</summary>
-internal sealed class RespPuts(SharedCluster cluster) : IBenchmarkStore
+internal sealed class RespPuts(MultiUserCluster cluster) : IBenchmarkStore
 {
     private static readonly TimeSpan ReconnectDelay = TimeSpan.FromMilliseconds(100);
 

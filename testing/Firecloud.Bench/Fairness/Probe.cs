@@ -64,7 +64,7 @@ internal sealed record Probe(string Name, Func<VictimSession, CancellationToken,
 }
 
 /// <summary>The key and the connections that the victim of an attack uses to send one request at a time.</summary>
-internal sealed class VictimSession(SharedCluster cluster, string key) : IAsyncDisposable
+internal sealed class VictimSession(MultiUserCluster cluster, string key) : IAsyncDisposable
 {
     private readonly Dictionary<int, RespClient> _clients = [];
 

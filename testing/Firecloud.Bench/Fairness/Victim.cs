@@ -23,7 +23,7 @@ internal sealed class Victim : IAsyncDisposable
     /// <param name="cluster">The cluster that receives the requests.</param>
     /// <param name="probe">The request to send.</param>
     /// <param name="index">The index of the probe within its attack, which selects the keys.</param>
-    public Victim(SharedCluster cluster, Probe probe, int index)
+    public Victim(MultiUserCluster cluster, Probe probe, int index)
     {
         _probe = probe;
         for (var session = 0; session < Sessions; session++)

@@ -22,7 +22,7 @@ internal readonly record struct CommandStep(Key? Key, Operation Operation)
 /// <summary>A simulated command, script, WATCH or EXEC, which records the results of its latest evaluation.</summary>
 /// <param name="simulation">The simulation run.</param>
 /// <param name="steps">The operations. A WATCH has a single Peek.</param>
-internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : GroupCommand
+internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : AtomicCommand
 {
     private static readonly OperationResult WatchedKeyChanged = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
     private static readonly OperationResult LimitExceeded = OperationResult.Refused(RefusalCode.BadRequest, "A limit was hit.");
@@ -65,7 +65,7 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : G
 
     public long CalledAt { get; private set; }
 
-    /// <summary>Gets the time at which the client received <see cref="GroupCommand.Result"/>, or null.</summary>
+    /// <summary>Gets the time at which the client received <see cref="AtomicCommand.Result"/>, or null.</summary>
     public long? ReturnedAt { get; private set; }
 
     public bool IsWatch => steps[0].Operation.Kind == OperationKind.Peek;

@@ -9,7 +9,7 @@ namespace Firecloud.Protocol.Transactions;
 internal readonly record struct KeyUse(Key Key, bool MayWrite, bool NeedsValue);
 
 /// <summary>A unit that a <see cref="CommandGroup"/> applies entirely or not at all, such as a command, a script or an EXEC.</summary>
-internal class GroupCommand
+internal class AtomicCommand
 {
     /// <summary>Gets the keys to read or lock before the command is evaluated. A key can appear more than once.</summary>
     public List<KeyUse> Keys { get; } = [];

@@ -8,11 +8,11 @@ using Xunit;
 
 namespace Firecloud.Tests.Node;
 
-public class FairClientQueueTests
+public class UndecodedFrameQueueTests
 {
     private const int FrameBytes = 1000;
 
-    private readonly FairClientQueue _queue = new(maxBytesPerFlush: 3 * FrameBytes, maxQueuedBytes: 40 * FrameBytes);
+    private readonly UndecodedFrameQueue _queue = new(maxBytesPerFlush: 3 * FrameBytes, maxQueuedBytes: 40 * FrameBytes);
 
     [Fact]
     public void Queue_defers_frames_that_exceed_the_byte_limit_until_the_next_flush()

@@ -73,7 +73,7 @@ internal interface IByteAccount
 
 /// <summary>Enforces the memory limit that all clients share.</summary>
 /// <param name="limitBytes">The shared limit in bytes.</param>
-internal sealed class ClientBudgets(long limitBytes)
+internal sealed class PeerMemoryLimit(long limitBytes)
 {
     /// <summary>The fixed number of bytes charged per session for its keys, windows and tables.</summary>
     public const long SessionBytes = 64 * 1024;
@@ -146,7 +146,7 @@ internal sealed class ClientBudgets(long limitBytes)
 /// <summary>Tracks the bytes reserved by one client session. Closing the account releases all remaining bytes.</summary>
 /// <param name="budgets">The shared budget from which the bytes are reserved.</param>
 /// <param name="group">The client group that is charged.</param>
-internal sealed class SessionAccount(ClientBudgets budgets, ClientGroup group) : IByteAccount
+internal sealed class SessionAccount(PeerMemoryLimit budgets, ClientGroup group) : IByteAccount
 {
     private readonly Lock _gate = new(); // Contended only if a thread writes while the session is closing.
     private long _reservedBytes;

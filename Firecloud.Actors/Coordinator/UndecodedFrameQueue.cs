@@ -18,7 +18,7 @@ namespace Firecloud.Actors.Coordinator;
 /// The approximate limit for all queued frames, in bytes. Above the limit, frames from a principal that exceeds its fair share
 /// are dropped, and the client must retry.
 /// </param>
-internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
+internal sealed class UndecodedFrameQueue(int maxBytesPerFlush, long maxQueuedBytes)
 {
     // The minimum number of bytes charged per frame, because even a tiny frame takes memory and processing time.
     private const int MinFrameCost = 256;

@@ -7,14 +7,14 @@ using Xunit;
 
 namespace Firecloud.Tests.Protocol.Replicas;
 
-public class PacerTests
+public class BulkStepPacerTests
 {
     private const int TickMicros = 20_000;
 
-    private readonly Pacer _pacer;
+    private readonly BulkStepPacer _pacer;
     private long _nowMicros;
 
-    public PacerTests() => _pacer = new Pacer(() => _nowMicros);
+    public BulkStepPacerTests() => _pacer = new BulkStepPacer(() => _nowMicros);
 
     [Fact]
     public void Bulk_work_is_not_limited_without_clients() => Assert.Equal(1, MeasureShare(requestsPerSecond: 0));

@@ -7,7 +7,7 @@ using Firecloud.TestSupport.Processes;
 namespace Firecloud.Bench.Fairness;
 
 /// <summary>Four node processes that several users share. The nodes store their data on disk and have a limited heap.</summary>
-internal sealed class SharedCluster : IAsyncDisposable
+internal sealed class MultiUserCluster : IAsyncDisposable
 {
     /// <summary>The name under which the result of <see cref="RestartExitedNodesAsync"/> is reported.</summary>
     public const string Exits = "nodes that exited";
@@ -17,7 +17,7 @@ internal sealed class SharedCluster : IAsyncDisposable
 
     private readonly ProcessCluster _cluster;
 
-    private SharedCluster()
+    private MultiUserCluster()
     {
         _cluster = ProcessCluster.Create(
             new ProcessClusterOptions
@@ -44,9 +44,9 @@ internal sealed class SharedCluster : IAsyncDisposable
 
     /// <summary>Starts the nodes, waits until every node is serving, and runs the preload if there is one.</summary>
     /// <exception cref="SetupException">A node did not start.</exception>
-    public static async Task<SharedCluster> StartAsync(Func<SharedCluster, Task>? preloadAsync = null)
+    public static async Task<MultiUserCluster> StartAsync(Func<MultiUserCluster, Task>? preloadAsync = null)
     {
-        var cluster = new SharedCluster();
+        var cluster = new MultiUserCluster();
         try
         {
             await cluster.StartStoppedNodesAsync();

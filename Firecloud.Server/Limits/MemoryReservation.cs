@@ -4,7 +4,7 @@ namespace Firecloud.Server.Limits;
 /// A client's share of a memory pool. A client reserves memory before it fills a large buffer, so that under high load clients
 /// wait instead of being evicted. Only one thread at a time may acquire, but any thread may release.
 /// </summary>
-internal sealed class Reservation(ClientAccount account, FairSemaphore pool)
+internal sealed class MemoryReservation(ClientAccount account, FairSemaphore pool)
 {
     /// <summary>The minimum buffer size for which a Redis client must reserve memory, in bytes.</summary>
     public const int MinBytes = 64 * 1024;

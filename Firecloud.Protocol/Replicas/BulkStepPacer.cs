@@ -15,7 +15,7 @@ internal interface IBulkTask
 /// Unlike a limit in bytes per second, this needs no tuning for the machine or the record size.
 /// </summary>
 /// <param name="nowMicros">A monotonic clock, in microseconds.</param>
-internal sealed class Pacer(Func<long> nowMicros)
+internal sealed class BulkStepPacer(Func<long> nowMicros)
 {
     // The maximum unused time that bulk work can carry over. It is one replica tick, because a delayed step starts only on a
     // tick.
@@ -47,7 +47,7 @@ internal sealed class Pacer(Func<long> nowMicros)
     }
 
     /// <summary>A step of bulk work that is being measured.</summary>
-    internal readonly struct Measurement(Pacer pacer, Func<long> nowMicros, long startedMicros) : IDisposable
+    internal readonly struct Measurement(BulkStepPacer pacer, Func<long> nowMicros, long startedMicros) : IDisposable
     {
         public void Dispose() => pacer.Charge(Math.Max(0, nowMicros() - startedMicros));
     }
