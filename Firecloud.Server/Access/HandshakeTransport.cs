@@ -1,6 +1,8 @@
 using System.IO.Pipelines;
 using System.Net;
+using System.Runtime.CompilerServices;
 using Firecloud.Server.Limits;
+using Firecloud.Transport.Dispatching;
 using Microsoft.AspNetCore.Connections;
 
 namespace Firecloud.Server.Access;
@@ -16,6 +18,9 @@ internal sealed class HandshakeTransport(ConnectionContext context, HandshakeQue
     /// <summary>The name of the threads that run handshakes.</summary>
     public const string ThreadName = "tls-handshake";
 
+    // Decrypting more would delay the other clients of an event loop, above all if the input consists of many tiny records.
+    private const int MaxEventLoopBytes = 2048;
+
     private readonly PipeReader _input = context.Transport.Input;
     private bool _hasBegun;
 
@@ -26,11 +31,11 @@ internal sealed class HandshakeTransport(ConnectionContext context, HandshakeQue
 
     public PipeWriter Output { get; } = context.Transport.Output;
 
-    /// <summary>Gets or sets a value indicating whether the handshake has ended, after which reads pass through.</summary>
+    /// <summary>Gets or sets a value indicating whether the handshake has ended.</summary>
     public bool IsEstablished { get; set; }
 
     public override ValueTask<ReadResult> ReadAsync(CancellationToken cancellationToken = default) =>
-        IsEstablished ? _input.ReadAsync(cancellationToken) : ReadHandshakeAsync(cancellationToken);
+        IsEstablished ? ReadRecordsAsync(cancellationToken) : ReadHandshakeAsync(cancellationToken);
 
     public override bool TryRead(out ReadResult result) => _input.TryRead(out result);
 
@@ -54,6 +59,15 @@ internal sealed class HandshakeTransport(ConnectionContext context, HandshakeQue
             while (true)
                 shared.RunNext();
         }
+    }
+
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
+    private async ValueTask<ReadResult> ReadRecordsAsync(CancellationToken cancellationToken)
+    {
+        var result = await _input.ReadAsync(cancellationToken).ConfigureAwait(false);
+        if (result.Buffer.Length > MaxEventLoopBytes && InlineWorkQueue.IsInlineThread)
+            await Task.Yield();
+        return result;
     }
 
     private async ValueTask<ReadResult> ReadHandshakeAsync(CancellationToken cancellationToken)

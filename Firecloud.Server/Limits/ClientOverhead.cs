@@ -13,11 +13,6 @@ internal static class ClientOverhead
     /// </summary>
     public const int BytesPerClient = 64 * 1024;
 
-    /// <summary>
-    /// A flush waits once this many bytes are unsent, so that unread output counts toward the client's memory usage.
-    /// </summary>
-    public const int WriteBufferBytes = 4 * 1024;
-
     /// <summary>The client count above which connections shrink their internal collections after a long pipeline.</summary>
     public const int MaxClientsWithSpareCapacity = 256;
 

@@ -3,6 +3,7 @@ using System.Buffers;
 using System.IO.Pipelines;
 using System.Net;
 using System.Net.Sockets;
+using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Sockets;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Dispatching;
@@ -153,6 +154,25 @@ public sealed class EventLoopTests : IAsyncLifetime, IDisposable
         await Polling.UntilAsync(() => server.Clients.Single().IsWaiting);
         _client.Close(timeout: 0);
         Assert.False(await endedOnLoop.WaitAsync(MaxWait));
+    }
+
+    [LinuxFact]
+    public async Task TLS_session_decrypts_only_small_input_on_the_event_loop()
+    {
+        var transport = new HandshakeTransport(_connection, new HandshakeQueue()) { IsEstablished = true };
+        foreach (var (bytes, expected) in new[] { (100, true), (8000, false) })
+        {
+            var reading = IsReadOnLoopAsync();
+            await _client.SendAsync(new byte[bytes]);
+            Assert.Equal(expected, await reading.WaitAsync(MaxWait));
+        }
+
+        async Task<bool> IsReadOnLoopAsync()
+        {
+            var read = await transport.ReadAsync().ConfigureAwait(false);
+            transport.AdvanceTo(read.Buffer.End);
+            return InlineWorkQueue.IsInlineThread;
+        }
     }
 
     private static async Task<byte[]> ReadToEndAsync(Stream stream)

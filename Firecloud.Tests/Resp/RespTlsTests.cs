@@ -67,6 +67,20 @@ public sealed class RespTlsTests : IDisposable
     }
 
     [Fact]
+    public async Task Server_responds_to_a_long_pipeline_of_a_slow_reader_and_releases_the_connection_after_a_reset()
+    {
+        await using var cluster = await _rejections.StartNodeAsync(await CreateTlsConfigAsync(), AnonymousWrite);
+        using var certificate = IssueCertificate(_authority, "client");
+        await using var client = await ConnectAsync(cluster, certificate);
+        // The pipeline exceeds the kernel's buffers in both directions.
+        var values = Enumerable.Range(0, 100).Select(i => $"{i}{new string('v', 100_000)}").ToArray();
+        var responses = await client.PipelineAsync([.. values.Select(value => new[] { "ECHO", value })]);
+        Assert.Equal(values.Select(value => $"\"{value}\""), responses);
+        client.Socket.Close(timeout: 0);
+        await Polling.UntilAsync(() => cluster.Resp(0).ClientCount == 0);
+    }
+
+    [Fact]
     public async Task Server_rejects_a_client_certificate_that_is_on_the_revocation_list()
     {
         using var trusted = IssueCertificate(_authority, "client");

@@ -21,13 +21,11 @@ internal static class RespHost
     /// <param name="addresses">The addresses to listen on.</param>
     /// <param name="settings">The settings of the server.</param>
     /// <param name="limits">The limits on the number of connections.</param>
-    /// <param name="usesTls">True if the pipeline contains TLS.</param>
     /// <param name="configurePipeline">Adds the middleware for the listener with the given index.</param>
     public static WebApplication Create(
         IReadOnlyList<IPEndPoint> addresses,
         RespSettings settings,
         ConnectionQuota limits,
-        bool usesTls,
         Action<ListenOptions, int> configurePipeline
     )
     {
@@ -46,11 +44,10 @@ internal static class RespHost
                 sockets.UnsafePreferInlineScheduling = true;
                 sockets.WaitForDataBeforeAllocatingBuffer = false;
                 sockets.MaxReadBufferSize = readAheadBytes;
-                // Without TLS, LingeringClose shuts down the socket after a flush, so a flush must leave no output behind.
-                sockets.MaxWriteBufferSize = usesTls ? ClientOverhead.WriteBufferBytes : 1;
+                // LingeringClose shuts down the socket after a flush, so a flush must leave no output behind.
+                sockets.MaxWriteBufferSize = 1;
             });
-        // Override Kestrel's socket transport, except with TLS, whose handshakes would delay all clients of an event loop.
-        if (Epoll.IsSupported && !usesTls)
+        if (Epoll.IsSupported)
             builder.Services.AddSingleton<IConnectionListenerFactory>(new EventLoopTransport(readAheadBytes));
         builder
             .WebHost.UseKestrelHttpsConfiguration()

@@ -80,7 +80,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         Switchover = new Switchover(this);
         _tls = tls;
         _sentinelChannels = new ChannelHub(Work, node.Counters) { AnnouncedChannels = SentinelCommands.Channels };
-        _web = RespHost.Create(addresses, settings, limits, usesTls: tls is not null, (listen, index) =>
+        _web = RespHost.Create(addresses, settings, limits, (listen, index) =>
             ConfigurePipeline(listen, tls, GetListeners(settings)[index].Mode)
         );
         _timeoutTimer = Time.CreateTimer(_ => OnTimer(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
