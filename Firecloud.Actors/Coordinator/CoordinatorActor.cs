@@ -36,7 +36,6 @@ using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;

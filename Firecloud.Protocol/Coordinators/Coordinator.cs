@@ -426,7 +426,9 @@ internal sealed class Coordinator
         _admission.CompleteVerifications();
         // Held requests arrived before the waiting ones, so they start first. This also ends the hand-overs of a pause.
         Proposer.ResumeHeldRequests();
-        var onPaused = _context.HandOvers.IsSettled ? Interlocked.Exchange(ref _onPaused, null) : null;
+        var onPaused = _context.HandOvers.IsSettled ? _onPaused : null;
+        if (onPaused is not null)
+            _onPaused = null;
         _resolver.Resolve(_context.LockWaits.Overdue);
         foreach (var pull in Drain(Proposer.Outbox.Pulls))
             _pulls.Start(pull, _context.NowMs);

@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="NeedsValue">False if the command depends at most on whether the key exists.</param>
 internal readonly record struct KeyUse(Key Key, bool MayWrite, bool NeedsValue);
 
-/// <summary>A unit that a <see cref="CommandGroup"/> applies entirely or not at all, such as a command, a script or an EXEC.</summary>
+/// <summary>A unit that a <see cref="CommandGroup"/> applies atomically, such as a command, a script or an EXEC.</summary>
 internal class AtomicCommand
 {
     /// <summary>Gets the keys to read or lock before the command is evaluated. A key can appear more than once.</summary>

@@ -4,7 +4,6 @@ using Firecloud.Actors.Replica;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Timing;

@@ -173,7 +173,9 @@ public sealed class RespFairnessTests
         var connection = Assert.Single(server.Clients);
         using (await OccupyAsync(server.Work))
         {
-            await client.SendAsync("LCS a b\r\nEVAL_RO return 0\r\nEVAL return 0\r\n"u8.ToArray());
+            await client.SendAsync("LCS a b\r\n"u8.ToArray());
+            await Polling.UntilAsync(() => server.Work.Count == 1);
+            await client.SendAsync("EVAL_RO return 0\r\nEVAL return 0\r\n"u8.ToArray());
             client.Socket.Shutdown(SocketShutdown.Send);
             await Polling.UntilAsync(() => connection.Account.ReadsStopped.IsCancellationRequested);
         }

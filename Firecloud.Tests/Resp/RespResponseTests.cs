@@ -63,8 +63,15 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         Assert.StartsWith("-BUSY DEL: ", await client.ExecuteAsync(["DEL", "k", .. keys]), StringComparison.Ordinal);
         foreach (var key in keys.Prepend("k"))
             Assert.Equal(key == "k" ? ":1" : ":0", await ExistsAsync(key));
-        Assert.StartsWith("-BUSY MGET: ", await client.ExecuteAsync(["MGET", .. keys]), StringComparison.Ordinal);
-        Assert.StartsWith("-BUSY EXISTS: ", await client.ExecuteAsync(["EXISTS", .. keys]), StringComparison.Ordinal);
+        // A snapshot read is one request, whatever the number of its keys.
+        Assert.Equal(
+            ":1",
+            (
+                await PipelineAsync([
+                    ["EXISTS", "k", .. keys],
+                ])
+            )[0]
+        );
         // A pipeline that exceeds the limit on pending requests is repeated in smaller groups.
         var responses = await PipelineAsync([.. keys.Select(k => new[] { "INCR", k })]);
         foreach (var (key, increment) in keys.Zip(responses))

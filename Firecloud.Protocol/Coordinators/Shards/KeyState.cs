@@ -32,7 +32,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
         }
     }
 
-    /// <summary>Gets or sets the record that precedes the writes and the commit in the outbox, or null if it is unknown.</summary>
+    /// <summary>Gets or sets the record that precedes the writes and the commit in the outbox, or null if unknown.</summary>
     public Record? BeforeUnsentWrites { get; set; }
 
     /// <summary>Gets the latest value as the next write's delta base, which is empty if the value is absent or unknown.</summary>

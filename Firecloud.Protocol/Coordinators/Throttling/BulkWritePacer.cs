@@ -4,8 +4,8 @@ using Firecloud.Protocol.Replicas;
 namespace Firecloud.Protocol.Coordinators.Throttling;
 
 /// <summary>
-/// Delays the writes of a restore, an import or a prefix deletion while they delay clients. A replica's <see cref="BulkStepPacer"/>
-/// cannot delay them, because they share their Accept messages with the writes of clients.
+/// Delays the writes of a restore, an import or a prefix deletion while they delay clients. A replica's
+/// <see cref="BulkStepPacer"/> cannot delay them, because they share their Accept messages with the writes of clients.
 /// </summary>
 internal sealed class BulkWritePacer
 {

@@ -25,7 +25,7 @@ internal static class SnapshotRead
     public static bool IsDeclined(in OperationResult result) =>
         result is { Kind: ResultKind.Done, Records: null } or { Reason: RefusalCode.BadRequest or RefusalCode.PermissionDenied };
 
-    /// <summary>Returns the result for the key with the given index, which includes its expiration and the owner's time.</summary>
+    /// <summary>Returns the result for the key at the given index, including its expiration and the owner's time.</summary>
     public static OperationResult GetResult(in OperationResult snapshot, int index) =>
         snapshot.Records?[index] is not { } record
             ? snapshot

@@ -2,7 +2,6 @@
 // coordinators.
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Coordinators.Origins;
-using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

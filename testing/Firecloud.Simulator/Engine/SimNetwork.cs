@@ -7,7 +7,6 @@
 // remembers the gateway. Otherwise, the coordinator could report an executed request as not executed.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Simulator.Options;
 

@@ -101,7 +101,7 @@ internal static class GroupSwarms
         );
 
     /// <summary>
-    /// Gets the swarm in which members appear to be warming up, installing an epoch, starved, or short of space for caches or pages.
+    /// Gets the swarm in which members appear to be warming up, installing an epoch, starved, or short of space.
     /// </summary>
     public static Swarm Hints { get; } = Create("hints", (options, r) =>
         {
