@@ -149,7 +149,8 @@ internal static class StringLibrary
                 break;
             case 'c':
                 var start = lua.Buffer.Length;
-                WritePadded(lua, [(byte)lua.GetInteger(position)], width, flags);
+                var code = lua.GetInteger(position) is >= int.MinValue and <= int.MaxValue and var number ? number : 0;
+                WritePadded(lua, [(byte)code], width, flags);
                 lua.Buffer.Length = start + LuaNumbers.BeforeZero(lua.Buffer.Span[start..]).Length;
                 break;
             case 's':

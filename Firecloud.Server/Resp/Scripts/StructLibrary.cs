@@ -60,7 +60,8 @@ internal static class StructLibrary
         var offset = lua.GetInteger(3, 1) is >= 1 and var start
             ? start - 1
             : throw lua.BadArgument(3, "offset must be 1 or greater");
-        if (offset > data.Length && !lua.GetString(1).IsEmpty)
+        // Redis checks the offset after the size of the first field, but before any other part of the format.
+        if (offset > data.Length && lua.GetString(1) is [not ((byte)'i' or (byte)'I' or (byte)'c'), ..])
             throw lua.BadArgument(2, "data string too short");
         while (field.MoveNext(offset))
         {
@@ -90,7 +91,7 @@ internal static class StructLibrary
         if (double.IsNaN(size) && (lua.Top == lua.Count || !LuaNumbers.TryParse(lua, lua.ToText(-1), out size)))
             throw new LuaErrorException("format 'c0' needs a previous size");
         lua.Pop();
-        return LuaNumbers.Truncate(size);
+        return size >= ulong.MaxValue ? 0 : LuaNumbers.Truncate(size); // The conversion overflows as in Redis on x64.
     }
 
     private static double ToNumber(in Layout field, ReadOnlySpan<byte> bytes)
