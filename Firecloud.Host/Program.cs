@@ -27,6 +27,8 @@ catch (BadInputException e)
     Printer.PrintError("Run 'firecloud --help' for usage.");
     return ExitCodes.BadInput;
 }
+if (PrefixWildcards.GetWarning(parsed) is { } prefixWarning)
+    Printer.PrintError(prefixWarning);
 
 // Disable two System.CommandLine defaults. Its exception handler returns exit code 1, which here means a negative result such as
 // a missing key. Its signal handler would end the process 2 s after a signal.

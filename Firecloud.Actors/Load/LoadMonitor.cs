@@ -13,7 +13,6 @@ internal readonly record struct CommandTotals(string User, string Command, long 
 internal sealed class LoadMonitor(TimeSpan slowThreshold, TimeProvider time)
 {
     private const int IntervalMs = 5000;
-    private const int MaxSlowRequestAgeMs = 300_000;
 
     private readonly ConcurrentDictionary<(string User, string Command), Counters> _counters = [];
     private volatile KeySample _keys = new();
@@ -51,12 +50,11 @@ internal sealed class LoadMonitor(TimeSpan slowThreshold, TimeProvider time)
         var keys = _keys;
         _keys = new KeySample();
         var rates = _counters.Select(each => (each.Key, Rates: each.Value.TakeRates(interval))).ToList();
-        var oldestMs = time.UnixMs() - MaxSlowRequestAgeMs;
         _status = new LoadStatus(
             LoadStatus.SelectBusiest(rates.Select(each => new LoadEntry(each.Key.User, each.Rates.Calls, each.Rates.Ms))),
             LoadStatus.SelectBusiest(rates.Select(each => new LoadEntry(each.Key.Command, each.Rates.Calls, each.Rates.Ms))),
             LoadStatus.SelectBusiest(keys.GetEntries(interval)),
-            LoadStatus.SelectSlowest(SlowLog.GetEntries(user: null).Where(entry => entry.AtMs >= oldestMs))
+            SlowLog.GetSlowest()
         );
     }
 

@@ -5,16 +5,20 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Load;
 
-/// <summary>Keeps the latest slow requests in a separate queue for each user. This class is thread-safe.</summary>
+/// <summary>Keeps the latest slow requests of each user, and the slowest of five minutes. This class is thread-safe.</summary>
 /// <param name="time">The clock of the node.</param>
 internal sealed class SlowLog(TimeProvider time)
 {
     public const int MaxEntriesPerUser = 128;
 
     private const int MaxClientNameLength = 64;
+    private const int MaxAgeMs = 300_000;
+    private const int PeriodMs = 10_000;
+    private const int MaxCandidates = 1024;
 
     private readonly Lock _lock = new();
     private readonly Dictionary<string, Queue<SlowRequest>> _byUser = [];
+    private List<SlowRequest> _candidates = []; // The entries that GetSlowest may return, now or later.
     private long _nextId;
 
     public void Add(in ServedRequest request)
@@ -39,6 +43,19 @@ internal sealed class SlowLog(TimeProvider time)
             if (entries.Count == MaxEntriesPerUser)
                 entries.Dequeue();
             entries.Enqueue(entry);
+            _candidates.Add(entry);
+            if (_candidates.Count >= MaxCandidates)
+                PruneCandidates();
+        }
+    }
+
+    /// <summary>Returns the slowest requests of the last five minutes, however many requests have followed them.</summary>
+    public SlowRequest[] GetSlowest()
+    {
+        lock (_lock)
+        {
+            PruneCandidates();
+            return LoadStatus.SelectSlowest(_candidates);
         }
     }
 
@@ -56,7 +73,16 @@ internal sealed class SlowLog(TimeProvider time)
         {
             foreach (var entries in GetQueues(user))
                 entries.Clear();
+            _candidates.RemoveAll(entry => user is null || entry.User == user);
         }
+    }
+
+    // Each period keeps its own slowest entries, so that they can replace slower entries that expire earlier.
+    private void PruneCandidates()
+    {
+        var nowMs = time.UnixMs();
+        var recent = _candidates.Where(entry => Math.Abs(nowMs - entry.AtMs) <= MaxAgeMs); // The clock can step backward.
+        _candidates = [.. recent.GroupBy(entry => entry.AtMs / PeriodMs).SelectMany(LoadStatus.SelectSlowest)];
     }
 
     private IEnumerable<Queue<SlowRequest>> GetQueues(string? user) =>

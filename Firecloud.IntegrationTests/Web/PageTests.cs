@@ -142,7 +142,7 @@ public sealed class PageTests : IAsyncLifetime
         var page = await browser.NewPageAsync();
         await page.GotoAsync($"http://{server.Address}");
 
-        await redis.ExecuteAsync("EVAL", "for i = 1, 5000000 do end", "1", "report");
+        await redis.ExecuteAsync("EVAL", "for i = 1, 5000000 do end", "1", $"report:{new string('x', 120)}");
         await Polling.UntilAsync(async () =>
         {
             await redis.ExecuteAsync("GET", "<b>hot</b>");
@@ -151,6 +151,8 @@ public sealed class PageTests : IAsyncLifetime
 
         await WaitForTextAsync(page, "#load-users", "default");
         await WaitForTextAsync(page, "#slow-requests", "report");
+        var name = await page.Locator("#slow-requests .name").Filter(new() { HasText = "report" }).BoundingBoxAsync();
+        Assert.True(name!.Height < 25, "A long key must take one line.");
         await CaptureDesktopAndPhoneAsync(page, "load");
         await CaptureAndCheckAccessibilityAsync(page, "load");
     }

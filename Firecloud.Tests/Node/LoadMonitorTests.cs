@@ -45,6 +45,26 @@ public sealed class LoadMonitorTests
     }
 
     [Fact]
+    public void Status_keeps_the_slowest_request_for_five_minutes_while_its_user_floods_the_log()
+    {
+        Record("app", "eval", "cause", durationMs: 16_000);
+        _time.Advance(TimeSpan.FromMinutes(4));
+        Record("app", "eval", "later", durationMs: 900);
+        for (var i = 0; i < 3000; i++)
+            Record("app", "set", "delayed", durationMs: 25);
+
+        EndInterval();
+        Assert.Equal(["cause", "delayed"], _load.Status.SlowRequests.Select(request => request.Key));
+
+        _time.Advance(TimeSpan.FromMinutes(1));
+        EndInterval();
+        Assert.Equal(["later", "delayed"], _load.Status.SlowRequests.Select(request => request.Key));
+
+        _load.SlowLog.Clear("app");
+        Assert.Empty(_load.SlowLog.GetSlowest());
+    }
+
+    [Fact]
     public void SlowLog_keeps_the_entries_of_a_user_while_another_floods_it()
     {
         Record("quiet", "get", "key", durationMs: 25);

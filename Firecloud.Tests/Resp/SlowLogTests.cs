@@ -96,6 +96,23 @@ public sealed class SlowLogTests : IAsyncLifetime
         Assert.InRange(script.RunMicros, 1, script.DurationMicros);
     }
 
+    [Theory]
+    [InlineData("get", "SELECT 0", "GET a", "PING")]
+    [InlineData("set", "SELECT 0", "GET a", "SET b 1")]
+    [InlineData("exec", "SELECT 0", "MULTI", "SET b 1", "EXEC")]
+    public async Task Wait_of_a_pipeline_is_charged_to_its_first_write_or_else_its_first_read(string cause, params string[] lines)
+    {
+        await using var other = await LogInAsync("other");
+        _cluster.Node(0).Load.SlowLog.Clear(user: null);
+
+        for (var i = 0; i < 10; i++)
+            await other.PipelineAsync([.. lines.Select(line => line.Split(' '))]);
+
+        // The minimum of several runs is not affected by process pauses.
+        var commands = Entries.GroupBy(entry => entry.Command, entry => entry.DurationMicros - entry.RunMicros);
+        Assert.Equal(cause, commands.MaxBy(waits => waits.Min())!.Key);
+    }
+
     [Fact]
     public async Task Commandstats_count_a_queued_command_once_and_hide_other_users_from_a_restricted_user()
     {

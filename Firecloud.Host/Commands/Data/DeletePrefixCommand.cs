@@ -34,31 +34,25 @@ internal static class DeletePrefixCommand
         command.Options.Add(KeyValueArguments.DatabaseOption);
         command.Options.Add(DryRun);
         command.Options.Add(json);
-        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunOnRangeAsync(parseResult, async client =>
+        command.SetAction((parseResult, stop) => ClientCommands.RunOnRangeAsync(parseResult, async client =>
                 {
                     var isJson = parseResult.GetValue(json);
                     var database = KeyValueArguments.GetDatabase(parseResult);
-                    if (parseResult.GetValue(DryRun))
-                    {
-                        var range = KeyRange.Prefix(parseResult.GetValue(prefix)!) with { Database = database };
-                        return await PreviewAsync(client, range, isJson, cancellationToken);
-                    }
-                    var keys = await ProgressBar.RunAsync(isJson, bar =>
-                        PrefixDeletion.RunAsync(
-                            client.Operations,
-                            parseResult.GetValue(prefix)!,
-                            database,
-                            bar,
-                            cancellationToken
-                        )
-                    );
-                    var text = $"Deleted {Printer.FormatCount(keys, "key")}";
+                    var start = parseResult.GetValue(prefix)!;
+                    var isDryRun = parseResult.GetValue(DryRun);
+                    var keys = isDryRun
+                        ? await PreviewAsync(client, KeyRange.Prefix(start) with { Database = database }, isJson, stop)
+                        : await ProgressBar.RunAsync(isJson, bar =>
+                            PrefixDeletion.RunAsync(client.Operations, start, database, bar, stop)
+                        );
+                    PrefixWildcards.ThrowIfUnmatched(start, keys);
+                    var text = $"{(isDryRun ? "Would delete" : "Deleted")} {Printer.FormatCount(keys, "key")}";
                     return Printer.PrintResult(isJson, ExitCodes.Success, text, ("keys", keys));
                 }));
         return command;
     }
 
-    private static async Task<int> PreviewAsync(FirecloudClient client, KeyRange range, bool json, CancellationToken stop)
+    private static async Task<long> PreviewAsync(FirecloudClient client, KeyRange range, bool json, CancellationToken stop)
     {
         var keys = 0L;
         var pages = FirecloudScans.ReadPagesAsync(client.Operations, range, null, withValues: false);
@@ -70,6 +64,6 @@ internal static class DeletePrefixCommand
                     Printer.PrintRow(json, null, entry.Key.Bytes, null);
             }
         }
-        return Printer.PrintResult(json, ExitCodes.Success, $"Would delete {Printer.FormatCount(keys, "key")}", ("keys", keys));
+        return keys;
     }
 }

@@ -26,6 +26,7 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
     /// <param name="valueBytes">The total size of the values that the responses retain, in bytes.</param>
     public async Task WriteAllAsync(long valueBytes)
     {
+        connection.Meter.AssignWait(_calls);
         while (_elements.TryPeek(out var call) || _calls.TryPeek(out call))
         {
             await CommandAudit.WaitForLogAsync(call);

@@ -4,7 +4,7 @@ using Firecloud.Actors.Load;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
-/// Reports a connection's commands to the node's <see cref="LoadMonitor"/>. Pipelined commands wait together, so only the first
+/// Reports a connection's commands to the node's <see cref="LoadMonitor"/>. Pipelined commands wait together, so only one
 /// is charged for the waiting time. Each command is also charged its own <see cref="CommandCall.RunTime"/>.
 /// </summary>
 /// <param name="load">The monitor of the node.</param>
@@ -12,6 +12,7 @@ internal sealed class CommandMeter(LoadMonitor load)
 {
     private long _startTimestamp;
     private TimeSpan _runTime; // The total run time of the commands since _startTimestamp.
+    private (CommandCall? Call, TimeSpan Time) _assignedWait;
 
     /// <summary>Starts measuring the next command, and discards the time that the connection has spent waiting.</summary>
     public void Restart()
@@ -26,16 +27,27 @@ internal sealed class CommandMeter(LoadMonitor load)
         _runTime += time;
     }
 
+    /// <summary>
+    /// Assigns the wait of a completed pipeline to its most likely cause: the first write, script or transaction, or else the
+    /// first read. Dividing the wait would hide a long pipeline from the slow log.
+    /// </summary>
+    public void AssignWait(Queue<CommandCall> pipeline)
+    {
+        if (pipeline.Count > 1 && FindCauseOfWait(pipeline) is { } cause)
+            _assignedWait = (cause, TakeWaitTime());
+    }
+
     /// <summary>Records a command whose response has been written.</summary>
     public void Record(CommandCall call, bool isFailure)
     {
         if (call.Session.User is not { } user || ReferenceEquals(call.Spec, QueuedCommands.Queued))
             return;
-        var now = Stopwatch.GetTimestamp();
-        var waitTime = Stopwatch.GetElapsedTime(_startTimestamp, now) - _runTime;
-        _startTimestamp = now;
-        _runTime = TimeSpan.Zero;
-        var duration = call.RunTime + (waitTime > TimeSpan.Zero ? waitTime : TimeSpan.Zero);
+        var duration = call.RunTime + TakeWaitTime();
+        if (ReferenceEquals(call, _assignedWait.Call))
+        {
+            duration += _assignedWait.Time;
+            _assignedWait = default;
+        }
         load.Record(
             new ServedRequest(user.Name, call.Spec.LowerName, GetFirstKey(call), call.Session.RemoteEndPoint, duration)
             {
@@ -47,6 +59,29 @@ internal sealed class CommandMeter(LoadMonitor load)
                 ClientName = call.Session.Name,
             }
         );
+    }
+
+    private TimeSpan TakeWaitTime()
+    {
+        var start = _startTimestamp;
+        var runTime = _runTime;
+        Restart();
+        var waitTime = Stopwatch.GetElapsedTime(start, _startTimestamp) - runTime;
+        return waitTime > TimeSpan.Zero ? waitTime : TimeSpan.Zero;
+    }
+
+    private static CommandCall? FindCauseOfWait(Queue<CommandCall> pipeline)
+    {
+        CommandCall? first = null;
+        foreach (var call in pipeline)
+        {
+            if (call is { FirstRequest: null, Message: null, Command: null })
+                continue;
+            if (call.Spec.Flags.HasFlag(CommandFlags.Write) || call.Command is ExecCommand or ScriptInvocation)
+                return call;
+            first ??= call;
+        }
+        return first;
     }
 
     private static byte[]? GetFirstKey(CommandCall call)

@@ -383,6 +383,13 @@ function showOperations() {
     update($("operations").tBodies[0], rows.length ? rows : h("tr", null, h("td", { colspan: 7 }, "No requests yet.")));
 }
 
+// Shortens a name in the middle if it exceeds its line, because keys often differ only at the end. Focus shows the whole name.
+function buildName(name) {
+    const characters = [...name], end = characters.splice(-12);
+    return h("span", { class: "name", title: name, tabindex: characters.length > 0 && 0 },
+        h("span", null, characters.join("")), end.join(""));
+}
+
 function showLoad() {
     const loads = nodes.map(n => n.status?.load).filter(Boolean);
     const showRows = (id, rows) => update($(id).tBodies[0], rows.length
@@ -393,11 +400,12 @@ function showLoad() {
         showRows(`load-${list}`, [...Map.groupBy(loads.flatMap(load => load[list]), e => e.name)]
             .map(([name, same]) => ({ name, rate: sum(same, "perSecond"), ms: sum(same, "msPerSecond") }))
             .sort((a, b) => b.rate - a.rate).slice(0, 15)
-            .map(e => [e.name, formatNumber(e.rate, e.rate < 10 ? 1 : 0), formatMicros(1000 * e.ms / e.rate)]));
+            .map(e => [buildName(e.name), formatNumber(e.rate, e.rate < 10 ? 1 : 0), formatMicros(1000 * e.ms / e.rate)]));
     showRows("slow-requests", loads.flatMap(load => load.slowRequests)
         .sort((a, b) => b.durationMicros + b.runMicros - a.durationMicros - a.runMicros).slice(0, 10)
-        .map(r => [formatTime(r.atMs), formatMicros(r.durationMicros), formatMicros(r.runMicros), r.user,
-            `${r.client} ${r.clientName}`, `${r.command} ${r.script ?? ""}`, r.key ?? ""]));
+        .map(r => [[buildName(`${r.command} ${r.key ?? ""}`), h("span", { class: "small" },
+            [formatTime(r.atMs), r.user, r.client, r.clientName, r.script && `script ${r.script}`].filter(Boolean).join(" · "))],
+            formatMicros(r.durationMicros), formatMicros(r.runMicros)]));
 }
 
 function showEvents(events) {
