@@ -66,6 +66,7 @@ internal sealed class NodeSettings
         MaxGateways = reader.ReadInt("advanced.coordinator.max-gateways", 16, 10_000_000);
         FrameSize = reader.ReadBytes("advanced.frame-size", 1024, 1 << 20);
         AntiEntropyIntervalMs = reader.ReadMilliseconds("advanced.anti-entropy-interval", 20, 3_600_000);
+        IsDevelopment = reader.ReadBoolean("advanced.development");
         Health = new HealthLimits(
             UnlimitedIfZero(reader.ReadMilliseconds("advanced.health.slow-margin", 0, 10_000)),
             UnlimitedIfZero(reader.ReadMilliseconds("advanced.health.max-clock-skew", 0, 3_600_000))
@@ -135,6 +136,9 @@ internal sealed class NodeSettings
 
     /// <summary>Gets the interval between anti-entropy rounds while no differences are found, in milliseconds.</summary>
     public int AntiEntropyIntervalMs { get; }
+
+    /// <summary>Gets a value indicating whether the node omits background work that only production needs.</summary>
+    public bool IsDevelopment { get; }
 
     /// <summary>Gets the thresholds above which the node is unhealthy.</summary>
     public HealthLimits Health { get; }

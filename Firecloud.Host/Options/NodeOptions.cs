@@ -21,6 +21,11 @@ internal static class NodeOptions
         HelpName = "FILE",
     };
 
+    private static readonly Option<bool> Development = new("--dev")
+    {
+        Description = "Use the defaults of 'firecloud dev', which save CPU time but detect failures later.",
+    };
+
     private static readonly Argument<string[]> LegacyArgumentList = new("INDEX host:port …")
     {
         Description =
@@ -32,6 +37,7 @@ internal static class NodeOptions
     public static void AddTo(Command command)
     {
         command.Options.Add(ConfigFile);
+        command.Options.Add(Development);
         SecretOptions.AddTo(command, isNodeCommand: true);
         StorageOptions.AddTo(command);
         JoinOptions.AddTo(command);
@@ -96,6 +102,8 @@ internal static class NodeOptions
             .. variables,
             .. file is not null ? [new SettingsLayer(file, ConfigFiles.Read(file, opened))] : (SettingsLayer[])[],
         ];
+        if (parseResult.GetValue(Development))
+            layers.Add(DevelopmentSettings.Layer);
         return [.. SecretOptions.Read(parseResult, SettingsLayer.Merge(layers)), .. layers];
     }
 

@@ -8,7 +8,8 @@ namespace Firecloud.Host.Settings;
 
 /// <summary>The development cluster on the loopback interface, as defined by the embedded HOCON files.</summary>
 /// <param name="portOffset">The number that is added to every port.</param>
-internal sealed class LocalCluster(int portOffset = 0)
+/// <param name="nodeCount">The number of nodes, 1 or 4.</param>
+internal sealed class LocalCluster(int portOffset = 0, int nodeCount = 4)
 {
     public const int MaxPortOffset = 50_000;
 
@@ -18,7 +19,8 @@ internal sealed class LocalCluster(int portOffset = 0)
     public int PortOffset => portOffset;
 
     /// <summary>Gets the UDP address of each node.</summary>
-    public string[] Members => field ??= [.. new Config(Parse("local.conf")).GetStringList("firecloud.members").Select(Shift)];
+    public string[] Members =>
+        field ??= [.. new Config(Parse("local.conf")).GetStringList("firecloud.members").Take(nodeCount).Select(Shift)];
 
     /// <summary>Gets the address of each node's Redis listener.</summary>
     public string[] RespAddresses => field ??= GetListeners("firecloud.resp.listen");
@@ -35,16 +37,18 @@ internal sealed class LocalCluster(int portOffset = 0)
     /// <summary>Returns the settings of a node.</summary>
     public SettingsLayer GetSettings(int node)
     {
+        var defaults = ReadNode(node);
         var addresses = ConfigurationFactory.ParseString(
             $"""
             firecloud.members = {Hocon.List(Members)}
+            firecloud.votes = {Hocon.List(defaults.GetStringList("firecloud.votes").Take(nodeCount))}
             firecloud.resp.listen = "{RespAddresses[node]}"
             firecloud.resp.sentinel.listen = "{SentinelAddresses[node]}"
             firecloud.resp.cluster.listen = "{RedisClusterAddresses[node]}"
             firecloud.http.listen = "{HttpAddresses[node]}"
             """
         );
-        return new SettingsLayer("the local cluster", addresses.WithFallback(ReadNode(node)));
+        return new SettingsLayer("the local cluster", addresses.WithFallback(defaults));
     }
 
     /// <summary>Returns the protocol and the address of each port that cannot be bound.</summary>
@@ -70,7 +74,7 @@ internal sealed class LocalCluster(int portOffset = 0)
             offset += SearchStep
         )
         {
-            var cluster = new LocalCluster(offset);
+            var cluster = new LocalCluster(offset, nodeCount);
             if (!cluster.FindBusyPorts().Any())
                 return cluster;
         }

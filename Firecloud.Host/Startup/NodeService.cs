@@ -9,6 +9,7 @@ using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Web;
 using Firecloud.Transport;
 using Firecloud.Transport.Settings;
+using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 
@@ -25,6 +26,9 @@ internal sealed class NodeService(
 {
     private const int BlockingThreads = 4;
     private static readonly TimeSpan ControlPlaneDelay = TimeSpan.FromMinutes(1);
+
+    // The nodes of one process wake up together.
+    private static SharedTimer? _timer;
 
     private readonly ILogger _log = loggers.CreateLogger("node");
     private ActorSystem? _system;
@@ -63,6 +67,8 @@ internal sealed class NodeService(
             return;
         }
         _system = AkkaOverUdp.CreateSystem("firecloud", config);
+        if (_system.Scheduler is SleepingScheduler scheduler)
+            scheduler.SharedTimer = _timer ??= scheduler.SharedTimer;
         _node = FirecloudNode.Start(_system);
         _ = _system.WhenTerminated.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
         _servers = await StartServersAsync(_system, _node);
@@ -107,6 +113,8 @@ internal sealed class NodeService(
     private static async Task WarmUpAndStartControlPlaneAsync(FirecloudNode node)
     {
         await WarmUp.RunAsync(node);
+        if (node.Settings.IsDevelopment)
+            return;
         await Task.Delay(ControlPlaneDelay);
         node.StartControlPlane();
     }

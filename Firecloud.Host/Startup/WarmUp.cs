@@ -24,7 +24,9 @@ internal static class WarmUp
     /// </summary>
     public static async Task RunAsync(FirecloudNode node)
     {
-        PromoteStartupObjects();
+        var isEnabled = !node.Settings.IsDevelopment;
+        if (isEnabled)
+            PromoteStartupObjects();
         var placement = node.Configuration.Placement;
         var shard = placement.Map.GetShards(placement.Cell).FirstOrDefault();
         var key = ReservedKeys.CreateInHashSlot(
@@ -42,7 +44,8 @@ internal static class WarmUp
             Operation.Get,
             Operation.Delete(returnsOld: false),
         ];
-        foreach (var operation in operations)
+        // Even without a warm-up, one write waits for a quorum. Otherwise, several nodes would claim the Redis clients in turn.
+        foreach (var operation in isEnabled ? operations : operations[^1..])
         {
             while (
                 await SubmitAsync(node, key, operation) is { Reason: RefusalCode.NoQuorum or RefusalCode.NotReady }
@@ -51,7 +54,8 @@ internal static class WarmUp
                 await Task.Delay(PollIntervalMs);
         }
         var range = new RangeRequest(KeyInterval.All, 1, TimeoutMs) { WithValues = true };
-        await node.ReadRangeAsync(range, new Principal("warm-up", AccessLevel.Read, []), CancellationToken.None);
+        if (isEnabled)
+            await node.ReadRangeAsync(range, new Principal("warm-up", AccessLevel.Read, []), CancellationToken.None);
         await WaitForMembersAsync(node);
         node.IsWarmingUp = false;
     }

@@ -46,6 +46,15 @@ public sealed class DevCommandTests
     }
 
     [Fact]
+    public async Task Dev_serves_with_one_node()
+    {
+        await using var dev = ServerProcess.Start(Dev("--nodes", "1"));
+        await WaitUntilReadyAsync(dev);
+        await RunAsync("put", "greeting", "hello");
+        Assert.DoesNotContain(_cluster.Members[1], dev.Log, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Dev_keeps_its_data_across_a_kill_and_supports_encryption_and_backups()
     {
         using var pki = new TestPki();

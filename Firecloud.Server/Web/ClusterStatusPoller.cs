@@ -27,7 +27,6 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
     private const int MaxEvents = 100;
     private const int CacheDurationMs = 900;
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromMilliseconds(700);
-    private static readonly TimeSpan LocalPollInterval = TimeSpan.FromSeconds(1);
 
     private readonly FirecloudNode _node;
     private readonly NodeCalls _members;
@@ -50,6 +49,8 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
 
     /// <summary>Gets a token that is canceled when the HTTP server stops.</summary>
     public CancellationToken Stopping => _stopping.Token;
+
+    private TimeSpan LocalPollInterval => TimeSpan.FromSeconds(_node.Settings.IsDevelopment ? 8 : 1);
 
     /// <summary>Returns the statuses of all members and the recent events as a single line of JSON.</summary>
     public async Task<byte[]> GetSnapshotAsync(Principal user)

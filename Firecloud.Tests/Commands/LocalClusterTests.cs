@@ -29,6 +29,15 @@ public sealed class LocalClusterTests
         );
 
     [Fact]
+    public void Dev_command_rejects_the_data_of_a_cluster_of_another_size()
+    {
+        using var directory = new WorkDirectory();
+        Directory.CreateDirectory(Path.Combine(directory.Path, "node-0"));
+        Assert.Single(DevCommand.BuildConfigs(new LocalCluster(nodeCount: 1), directory.Path, null));
+        Assert.Throws<ConfigurationException>(() => DevCommand.BuildConfigs(new LocalCluster(), directory.Path, null));
+    }
+
+    [Fact]
     public void Port_is_free_although_a_connection_of_the_stopped_cluster_is_still_closing()
     {
         // The socket never listens, because a child process of another test could briefly inherit a listener.

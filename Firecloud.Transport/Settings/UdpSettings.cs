@@ -22,9 +22,6 @@ internal sealed class UdpSettings
     /// <summary>The time allowed for opening an association, in microseconds.</summary>
     public const long ConnectTimeoutUs = 1_000_000;
 
-    // The interval at which cluster members probe the links to each other while they are under load.
-    private const int LinkProbeIntervalMs = 25;
-
     private readonly ConfigReader _advanced;
 
     /// <summary>Reads and validates the settings of the transport.</summary>
@@ -61,9 +58,10 @@ internal sealed class UdpSettings
         ReceiveBufferBytes = advanced.ReadBytes("receive-buffer", 64 * 1024, 1 << 30);
         SendBufferBytes = advanced.ReadBytes("send-buffer", 64 * 1024, 1 << 30);
         DatagramsPerCall = advanced.ReadInt("datagrams-per-call", 1, SendBatch.MaxDatagrams);
+        var linkProbeIntervalMs = advanced.ReadMilliseconds("link-probe-interval", 25, 1000);
         Routes = new RouteSettings(
-            LinkProbeIntervalMs * 1_000,
-            advanced.ReadMicroseconds("link-timeout", 3 * LinkProbeIntervalMs, 10_000),
+            linkProbeIntervalMs * 1_000,
+            advanced.ReadMicroseconds("link-timeout", 3 * linkProbeIntervalMs, 10_000),
             advanced.ReadMicroseconds("hold-down", 100, 60_000)
         );
         RelayBytesPerSecond = advanced.ReadLongBytes("relay-rate", 0, 16L << 30);

@@ -21,6 +21,12 @@ internal static class DevCommand
 {
     public const string Name = "dev";
 
+    private static readonly Option<int> NodesOption = new Option<int>("--nodes")
+    {
+        Description = "The number of nodes.",
+        DefaultValueFactory = _ => 4,
+    }.AcceptOnlyFromAmong("1", "4");
+
     private static readonly Option<string?> DataOption = new("--data")
     {
         Description = "Keep the data in this directory. By default, the data is in memory and is discarded at exit.",
@@ -63,8 +69,9 @@ internal static class DevCommand
 
     public static Command Create()
     {
-        var command = new Command(Name, "Run a local four-node cluster for development, until you press Ctrl-C.")
+        var command = new Command(Name, "Run a local cluster for development, until you press Ctrl-C.")
         {
+            NodesOption,
             DataOption,
             PortOffsetOption,
             ConfigOption,
@@ -85,6 +92,13 @@ internal static class DevCommand
                 $"{file}: {name} cannot be set for the local cluster. Use --data and --port-offset, or run 'firecloud serve'."
             );
         }
+        var storedCount = Directory.Exists(directory) ? Directory.GetDirectories(directory, "node-?").Length : 0;
+        if (storedCount > 0 && (storedCount == 1) != (cluster.Members.Length == 1))
+        {
+            throw new ConfigurationException(
+                $"{directory} was not created with --nodes {cluster.Members.Length}. Change that option, or use another directory."
+            );
+        }
         // In-memory nodes share this process's heap, so divide half of the available memory among them.
         var storage = SettingsLayer.Parse(
             DataOption.Name,
@@ -92,12 +106,17 @@ internal static class DevCommand
                 ? $"storage {{ kind = memory, memory-limit = {AvailableMemory.Bytes / 2 / cluster.Members.Length} }}"
                 : $"storage {{ kind = disk, data-dir = {Hocon.Quote(Path.Combine(directory, "node-{node}"))} }}"
         );
-        return [.. cluster.Members.Select((_, node) => ServeCommand.BuildConfig([cluster.GetSettings(node), user, storage]))];
+        return
+        [
+            .. cluster.Members.Select(
+                (_, node) => ServeCommand.BuildConfig([cluster.GetSettings(node), user, storage, DevelopmentSettings.Layer])
+            ),
+        ];
     }
 
     private static async Task<int> RunAsync(ParseResult parseResult)
     {
-        var cluster = new LocalCluster(parseResult.GetValue(PortOffsetOption));
+        var cluster = new LocalCluster(parseResult.GetValue(PortOffsetOption), parseResult.GetValue(NodesOption));
         var directory = parseResult.GetValue(DataOption);
         if (cluster.FindBusyPorts().ToList() is [_, ..] busy)
         {
@@ -121,7 +140,7 @@ internal static class DevCommand
         var settings = NodeSettings.From(configs[0]);
         List<NodeService> nodes = [];
         using var readiness = new ReadinessService(nodes, Describe(cluster, directory, settings));
-        Console.WriteLine($"Starting {configs.Length} nodes...");
+        Console.WriteLine("Starting the local cluster...");
         return await NodeHost.RunAsync("The local cluster", settings, builder =>
         {
             if (!parseResult.GetValue(VerboseOption))
