@@ -36,8 +36,8 @@ internal sealed class ProductProject
 
     public string RootNamespace => _file.Descendants("RootNamespace").SingleOrDefault()?.Value ?? Name;
 
-    /// <summary>Gets whether the tests can load the project. The C library is built outside the solution.</summary>
-    public bool HasAssembly => Name != "lib739kv";
+    /// <summary>Gets whether the tests can load the project. The other projects are tested as built artifacts.</summary>
+    public bool HasAssembly => Name is not ("lib739kv" or "Firecloud.Aspire.Hosting");
 
     /// <summary>Gets the names of the projects that the project file references directly.</summary>
     public IEnumerable<string> ProjectReferences =>

@@ -187,12 +187,38 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
             await cache.RemoveByTagAsync("tag");
             Console.WriteLine(await cache.GetOrCreateAsync("page", _ => ValueTask.FromResult("new"), tags: ["tag"]));
             """;
-        var directory = Directory.CreateDirectory(Path.Combine(samples.Folder, "hybrid")).FullName;
-        File.Copy(Path.Combine(samples.Folder, "web", "web.csproj"), Path.Combine(directory, "hybrid.csproj"));
-        await File.WriteAllTextAsync(Path.Combine(directory, "Program.cs"), Source);
+        var program = await BuildProgramAsync("hybrid", "Firecloud.Extensions", Source);
 
-        var run = await PackedSamples.RunAsync(directory, await samples.BuildAsync("hybrid"), _node);
+        var run = await PackedSamples.RunAsync(samples.Folder, program, _node);
         Assert.True(run is { ExitCode: 0, Output: "old\nnew\n" }, $"{run}");
+    }
+
+    [Fact]
+    public async Task Aspire_sample_passes_its_failover_test()
+    {
+        var run = await PackedSamples.RunAsync(Path.Combine(samples.Folder, "aspire", "Tests"), "test", "--nologo");
+        Assert.True(run.ExitCode == 0 && run.Output.Contains("Passed!", StringComparison.Ordinal), $"{run}");
+    }
+
+    [Fact]
+    public async Task Testing_package_runs_a_cluster_and_scripts_without_the_dependencies_of_a_production_node()
+    {
+        const string Source = """
+            await using var cluster = await Firecloud.Testing.FirecloudTestCluster.StartAsync(3);
+            await cluster.Client.PutAsync("k", "v");
+            await cluster.RestartNodeAsync(0);
+            using var redis = new System.Net.Sockets.TcpClient();
+            await redis.ConnectAsync(System.Net.IPEndPoint.Parse(await cluster.StartRedisAsync()));
+            redis.GetStream().Write("INFO everything\r\nEVAL 'return #cmsgpack.pack(1)' 0\r\nGET k\r\nQUIT\r\n"u8);
+            Console.Write(await new StreamReader(redis.GetStream()).ReadToEndAsync());
+            """;
+        var program = await BuildProgramAsync("testing", "Firecloud.Testing", Source);
+
+        var run = await PackedSamples.RunAsync(samples.Folder, program);
+        Assert.True(run.ExitCode == 0, $"{run}");
+        Assert.Matches(@"(?s)redis_version.*:1\s+\$1\s+v\s+\+OK", run.Output);
+        var dependencies = await File.ReadAllTextAsync(Path.ChangeExtension(program, ".deps.json"));
+        Assert.DoesNotMatch(@"RocksDB|OpenTelemetry|BouncyCastle|Akka\.Cluster", dependencies);
     }
 
     [Fact]
@@ -304,6 +330,16 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         put.Environment["FIRECLOUD_NODES"] = address;
         var result = await Command.RunAsync(put);
         Assert.True(result.ExitCode == 0, $"{result}\n{node.LogTail}");
+    }
+
+    private async Task<string> BuildProgramAsync(string name, string package, string source)
+    {
+        var directory = Directory.CreateDirectory(Path.Combine(samples.Folder, name)).FullName;
+        var project = await File.ReadAllTextAsync(Path.Combine(samples.Folder, "web", "web.csproj"));
+        project = project.Replace("Firecloud.Extensions", package, StringComparison.Ordinal);
+        await File.WriteAllTextAsync(Path.Combine(directory, $"{name}.csproj"), project);
+        await File.WriteAllTextAsync(Path.Combine(directory, "Program.cs"), source);
+        return await samples.BuildAsync(name);
     }
 
     private static async Task WaitForLogAsync(ServerProcess process, string expectedText)

@@ -1,3 +1,5 @@
+using System.Net.Security;
+using System.Security.Cryptography.X509Certificates;
 using Hangfire.Redis.StackExchange;
 using Hangfire.Server;
 using StackExchange.Redis;
@@ -6,6 +8,28 @@ namespace Firecloud.IntegrationTests.Docs;
 
 internal static class RedisClientSettings
 {
+    public static async Task<ConnectionMultiplexer> ConnectAsync(ConfigurationOptions options, string passwordFile, string caFile)
+    {
+        // Start of the code sample in redis-clients.md.
+        options.User = "app";
+        options.Password = File.ReadAllText(passwordFile).Trim();
+        options.Ssl = true;
+        var authority = X509CertificateLoader.LoadCertificateFromFile(caFile);
+        options.SslClientAuthenticationOptions = host => new SslClientAuthenticationOptions
+        {
+            TargetHost = host,
+            CertificateChainPolicy = new X509ChainPolicy
+            {
+                TrustMode = X509ChainTrustMode.CustomRootTrust,
+                CustomTrustStore = { authority },
+                RevocationMode = X509RevocationMode.NoCheck, // This CA publishes no revocation list.
+            },
+        };
+        var connection = await ConnectionMultiplexer.ConnectAsync(options);
+        // End of the code sample in redis-clients.md.
+        return connection;
+    }
+
     public static ConfigurationOptions Create(string sentinels)
     {
         // Start of the code sample in redis-clients.md.

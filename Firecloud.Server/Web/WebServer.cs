@@ -152,7 +152,7 @@ internal sealed class WebServer : IAsyncDisposable
         var isOtlpEnabled = builder.Configuration["OTEL_EXPORTER_OTLP_ENDPOINT"] is { Length: > 0 };
         var telemetry = builder
             .Services.AddOpenTelemetry()
-            .ConfigureResource(resource => resource.AddService("firecloud"))
+            .ConfigureResource(resource => resource.AddService("firecloud").AddEnvironmentVariableDetector())
             .WithMetrics(metrics =>
             {
                 metrics.AddMeter(NodeTelemetry.Name, "System.Runtime").AddView(GetView).AddPrometheusExporter();

@@ -25,10 +25,22 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     {
         foreach (var path in Directory.GetFiles(Path.Combine(Command.Root, "docs", "guides"), "*.md"))
         {
-            // This guide shows excerpts, because its sample has several files.
-            if (Path.GetFileName(path) == "akka.md")
+            // These guides show excerpts, because their samples have several files.
+            if (
+                Path.GetFileName(path) switch
+                {
+                    "akka.md" => "shop",
+                    "aspire.md" => "aspire",
+                    _ => null,
+                } is
+                { } sample
+            )
             {
-                var files = Directory.GetFiles(Path.Combine(Command.Root, "samples", "shop"), "*.cs");
+                var files = Directory.GetFiles(
+                    Path.Combine(Command.Root, "samples", sample),
+                    "*.cs",
+                    SearchOption.AllDirectories
+                );
                 var source = string.Concat(files.Select(File.ReadAllText));
                 Assert.All(CodeSamples.ReadMarkdown(path), block => Assert.Contains(block, source, StringComparison.Ordinal));
                 continue;

@@ -14,7 +14,8 @@ public sealed partial class ReadmeTests
     {
         // The README's code block starts with a using directive and the node addresses, which the test supplies itself.
         var example = Assert.Single(CodeSamples.ReadMarked(project, page));
-        var block = Assert.Single(CodeSamples.ReadMarkdown(Path.Combine(Command.Root, page)));
+        var testedInGuide = CodeSamples.ReadMarkdown(Path.Combine(Command.Root, "docs", "guides", "aspire.md"));
+        var block = Assert.Single(CodeSamples.ReadMarkdown(Path.Combine(Command.Root, page)).Except(testedInGuide));
         Assert.EndsWith(example, block, StringComparison.Ordinal);
     }
 

@@ -2,6 +2,7 @@
 using Firecloud.Client;
 using Firecloud.Testing;
 using Firecloud.Tests.Testing;
+using Microsoft.AspNetCore.Mvc.Testing;
 using Microsoft.Extensions.DependencyInjection;
 using NSubstitute;
 using NSubstitute.ExceptionExtensions;
@@ -25,6 +26,20 @@ public sealed class TestingGuideTests(TestClusterFixture fixture) : IClassFixtur
         // End of the code sample in testing.md.
         await using var provider = services.BuildServiceProvider();
         Assert.Equal("hello", (await provider.GetRequiredService<IFirecloudClient>().GetAsync("greeting"))?.Text);
+    }
+
+    [Fact]
+    public async Task Web_application_sample_reads_from_the_cluster()
+    {
+        var cluster = fixture.Cluster;
+        // Start of the code sample in testing.md.
+        await using var factory = new WebApplicationFactory<Program>();
+        using var browser = factory
+            .WithWebHostBuilder(host => host.UseSetting("ConnectionStrings:Firecloud", cluster.ConnectionString))
+            .CreateClient();
+        await cluster.Client.PutAsync("product:7", "tea");
+        Assert.Equal("tea", await browser.GetStringAsync("/products/7"));
+        // End of the code sample in testing.md.
     }
 
     [Fact]

@@ -4,6 +4,8 @@
   href: redis-clients.md
 - name: Setting up ASP.NET Core
   href: aspnet-core.md
+- name: Aspire
+  href: aspire.md
 - name: Akka.NET clusters
   href: akka.md
 - name: Distributed caching

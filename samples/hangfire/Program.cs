@@ -10,7 +10,7 @@ options.BacklogPolicy = BacklogPolicy.FailFast;
 options.ReconnectRetryPolicy = new LinearRetry(500);
 var connection = await ConnectionMultiplexer.ConnectAsync(options);
 
-var storage = new RedisStorageOptions { FetchTimeout = TimeSpan.FromSeconds(5) };
+var storage = new RedisStorageOptions { Prefix = "app:{hangfire}:", FetchTimeout = TimeSpan.FromSeconds(5) };
 builder.Services.AddHangfire(hangfire => hangfire.UseRedisStorage(connection, storage));
 builder.Services.AddHangfireServer();
 

@@ -1,0 +1,41 @@
+using Firecloud.Actors.Settings;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Processes;
+using Hangfire;
+using Hangfire.Redis.StackExchange;
+using StackExchange.Redis;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Docs;
+
+/// <summary>Runs the Redis samples with TLS and the user "app" of docs/operations/deployment.md.</summary>
+[Trait("Category", "Extended")]
+public sealed class SecuredRedisDocsTests
+{
+    [Fact]
+    public async Task Tls_sample_logs_in_and_Hangfire_runs_a_job_only_with_the_documented_prefix()
+    {
+        using var pki = new TestPki();
+        var (password, hash) = PasswordHash.Generate();
+        var users = $"users = [\"app {hash} write app:\"]";
+        await using var cluster = await InProcessCluster.StartWithRespAsync(users, pki.GetSettings(pki.IssueServer()), [1]);
+        var options = ConfigurationOptions.Parse($"127.0.0.1:{cluster.RespPort()},connectTimeout=60000,syncTimeout=60000");
+        var passwordFile = pki.Write("app-password", $"{password}\n");
+        await using var connection = await RedisClientSettings.ConnectAsync(options, passwordFile, pki.RootFile);
+
+        var denial = Assert.Throws<BackgroundJobClientException>(() => Enqueue(new RedisStorage(connection)));
+        Assert.Contains("EXECABORT", denial.ToString(), StringComparison.Ordinal);
+
+        var sample = await File.ReadAllTextAsync(Path.Combine(Command.Root, "samples", "hangfire", "Program.cs"));
+        var (storage, server) = RedisClientSettings.StartHangfire(connection, sample.Split("Prefix = ")[1].Split('"')[1]);
+        using (server)
+        {
+            Enqueue(storage);
+            await Polling.UntilAsync(() => storage.GetMonitoringApi().GetStatistics().Succeeded == 1, "The job did not run.");
+        }
+    }
+
+    private static void Enqueue(RedisStorage storage) =>
+        new BackgroundJobClient(storage) { RetryAttempts = 0 }.Enqueue(() => Console.WriteLine("Hello, Ada"));
+}

@@ -1,0 +1,104 @@
+using System.Globalization;
+using System.Reflection;
+using Aspire.Hosting;
+using Aspire.Hosting.ApplicationModel;
+using Microsoft.Extensions.DependencyInjection;
+
+namespace Firecloud.Aspire.Hosting;
+
+/// <summary>Runs each node of a cluster as a process of the .NET tool, so that the dashboard can stop and start it.</summary>
+internal static class LocalNodes
+{
+    private static readonly string ToolVersion = typeof(LocalNodes)
+        .Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()!
+        .InformationalVersion.Split('+')[0];
+
+    public static IResourceBuilder<FirecloudResource> AddTo(IResourceBuilder<FirecloudResource> cluster, int count)
+    {
+        var nodes = Enumerable.Range(0, count).Select(index => AddNode(cluster, index, count)).ToArray();
+        cluster.Resource.ClientConnectionStringExpression = ReferenceExpression.Create($"{MemberAddresses.Allocate(count)}");
+        cluster.Resource.ConnectionStringExpression = GetRedisConnectionString(nodes);
+        // In memory, the cluster would not recover after a developer has stopped a quorum.
+        if (count > 1)
+            UseTemporaryDirectory(cluster);
+        return ClusterMonitor.AddTo(cluster, nodes);
+    }
+
+    private static ExecutableResource AddNode(IResourceBuilder<FirecloudResource> cluster, int index, int count)
+    {
+        var node = cluster
+            .ApplicationBuilder.AddExecutable($"{cluster.Resource.Name}-{index}", "dotnet", ".")
+            .WithArgs("tool", "exec", $"firecloud@{ToolVersion}", "--yes", "--", "serve", "--dev")
+            .WithParentRelationship(cluster)
+            .WithIconName("Server")
+            .WithEnvironment("FIRECLOUD__NODE", index.ToString(CultureInfo.InvariantCulture))
+            .WithEnvironment("FIRECLOUD__VOTES", count == 1 ? "1" : "2,1,1,1")
+            .WithEnvironment("FIRECLOUD__KV739", "off")
+            // With the defaults, the reserve files of four nodes would take 768 MiB.
+            .WithEnvironment("FIRECLOUD__ADVANCED__STORAGE__WRITE_BUFFER", "8 MiB")
+            .WithEnvironment("FIRECLOUD__ADVANCED__STORAGE__RESERVE", "48 MiB")
+            .WithListener("http", "http", "FIRECLOUD__HTTP__LISTEN")
+            .WithListener("redis", "redis", "FIRECLOUD__RESP__LISTEN")
+            .WithUrlForEndpoint("http", url => url.DisplayText = "Status page")
+            .WithHttpHealthCheck(ClusterMonitor.ReadinessPath)
+            .WithOtlpExporter()
+            // Only continue the traces of applications. Otherwise, each health probe would start one.
+            .WithEnvironment("OTEL_TRACES_SAMPLER", "parentbased_always_off");
+        if (count > 1)
+        {
+            node.WithListener("sentinel", "redis", "FIRECLOUD__RESP__SENTINEL__LISTEN")
+                .WithUrlForEndpoint("sentinel", url => url.DisplayLocation = UrlDisplayLocation.DetailsOnly);
+        }
+        return node.WithEnvironment(context => AddClusterSettingsAsync(cluster.Resource, context)).Resource;
+    }
+
+    // The endpoint has no proxy, because a proxy would keep accepting connections for a node that has stopped.
+    private static IResourceBuilder<ExecutableResource> WithListener(
+        this IResourceBuilder<ExecutableResource> node,
+        string name,
+        string scheme,
+        string variable
+    ) =>
+        node.WithEndpoint(name: name, scheme: scheme, isProxied: false)
+            .WithEnvironment(variable, $"127.0.0.1:{node.GetEndpoint(name).Property(EndpointProperty.TargetPort)}");
+
+    private static async Task AddClusterSettingsAsync(FirecloudResource cluster, EnvironmentCallbackContext context)
+    {
+        context.EnvironmentVariables["FIRECLOUD__MEMBERS"] = cluster.ClientConnectionStringExpression;
+        if (cluster.DataDirectory is null)
+            context.EnvironmentVariables["FIRECLOUD__STORAGE__KIND"] = "memory";
+        else
+            context.EnvironmentVariables["FIRECLOUD__STORAGE__DATA_DIR"] = Path.Combine(cluster.DataDirectory, "node-{node}");
+        foreach (var annotation in cluster.Annotations.OfType<EnvironmentCallbackAnnotation>())
+            await annotation.Callback(context).ConfigureAwait(false);
+    }
+
+    private static ReferenceExpression GetRedisConnectionString(ExecutableResource[] nodes)
+    {
+        if (nodes is [var only])
+            return GetAddress(only, "redis");
+        var text = new ReferenceExpressionBuilder();
+        foreach (var node in nodes)
+            text.Append($"{GetAddress(node, "sentinel")},");
+        text.AppendLiteral("serviceName=firecloud");
+        return text.Build();
+    }
+
+    private static ReferenceExpression GetAddress(ExecutableResource node, string name)
+    {
+        var endpoint = node.GetEndpoint(name);
+        return ReferenceExpression.Create(
+            $"{endpoint.Property(EndpointProperty.IPV4Host)}:{endpoint.Property(EndpointProperty.Port)}"
+        );
+    }
+
+    private static void UseTemporaryDirectory(IResourceBuilder<FirecloudResource> cluster) =>
+        cluster.ApplicationBuilder.Eventing.Subscribe<BeforeStartEvent>(
+            (start, _) =>
+            {
+                var root = Path.Combine(start.Services.GetRequiredService<IAspireStore>().BasePath, "firecloud");
+                cluster.Resource.DataDirectory ??= TemporaryDirectories.Create(root);
+                return Task.CompletedTask;
+            }
+        );
+}

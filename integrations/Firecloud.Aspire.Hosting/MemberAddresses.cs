@@ -1,0 +1,34 @@
+using System.Net;
+using System.Net.Sockets;
+using Aspire.Hosting;
+
+namespace Firecloud.Aspire.Hosting;
+
+/// <summary>Selects the comma-separated UDP addresses of the members, which must remain the same as long as their data.</summary>
+internal static class MemberAddresses
+{
+    public static string Allocate(int count)
+    {
+        var sockets = Enumerable.Range(0, count).Select(_ => new UdpClient(new IPEndPoint(IPAddress.Loopback, 0))).ToList();
+        var members = string.Join(',', sockets.Select(socket => socket.Client.LocalEndPoint));
+        sockets.ForEach(socket => socket.Dispose());
+        return members;
+    }
+
+    /// <summary>Returns the addresses that belong to a data directory. A new directory adopts the allocated ones.</summary>
+    public static string LoadOrSave(string directory, string allocated)
+    {
+        var file = Path.Combine(Directory.CreateDirectory(directory).FullName, "members");
+        if (!File.Exists(file))
+            File.WriteAllText(file, allocated);
+        var saved = File.ReadAllText(file).Trim();
+        var savedCount = saved.Split(',').Length;
+        var count = allocated.Split(',').Length;
+        return savedCount == count
+            ? saved
+            : throw new DistributedApplicationException(
+                $"{directory} was created with nodes: {savedCount}, and cannot be used with nodes: {count}. "
+                    + "Use another directory, or delete this one to discard its data."
+            );
+    }
+}
