@@ -14,7 +14,7 @@ internal class ReadRules
     /// <summary>
     /// Returns the record of a key that a snapshot read may use now, or null if it must wait. Another reader may already have
     /// seen a write or a commit that has been sent. Mutation tests cover this rule with the mutants SnapshotOfUndecidedWrite and
-    /// SnapshotIgnoresCommit.
+    /// SnapshotIgnoresSentCommit.
     /// </summary>
     public virtual Record? FindVisible(Record latest, Record? beforeUnsentWrites, bool isCommitting, RecordVersion decidedUpTo)
     {

@@ -238,7 +238,7 @@ public sealed class MultiKeyTransactionTests
     }
 
     [Fact]
-    public async Task Contended_snapshot_read_locks_keys_only_if_the_user_has_write_permission()
+    public async Task Contended_read_only_transaction_locks_keys_only_if_the_user_has_write_permission()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartWithRespAsync(
@@ -258,7 +258,12 @@ public sealed class MultiKeyTransactionTests
         await client.ExecuteAsync("AUTH", "writer", "sesame");
         Assert.NotEqual(1, await CountRecordsAfterConflictsAsync(MGetAsync));
 
-        async Task MGetAsync() => Assert.StartsWith("[", await client.ExecuteAsync("MGET", "hot", "b"), StringComparison.Ordinal);
+        // Without MULTI, this would be a snapshot read, which has no conflicts.
+        async Task MGetAsync()
+        {
+            var responses = await client.PipelineAsync(["MULTI"], ["MGET", "hot", "b"], ["EXEC"]);
+            Assert.StartsWith("[[", responses[^1], StringComparison.Ordinal);
+        }
 
         async Task PostAsync()
         {
@@ -275,11 +280,13 @@ public sealed class MultiKeyTransactionTests
             while (counters.Conflicts < target && !reading.IsCompleted)
                 await cluster.PutAsync(0, "hot", "v");
             await reading;
+            Assert.True(counters.Conflicts >= target, "The reads had too few conflicts.");
             return cluster.Node(0).Counters.Keys;
 
             async Task ReadAsync()
             {
-                while (counters.Conflicts < target)
+                using var deadline = new CancellationTokenSource(TimeSpan.FromMinutes(1));
+                while (counters.Conflicts < target && !deadline.IsCancellationRequested)
                     await read();
             }
         }

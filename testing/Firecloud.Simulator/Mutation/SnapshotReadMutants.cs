@@ -18,7 +18,7 @@ internal static class SnapshotReadMutants
             new Patch("[|IsChosen(lastSent, decidedUpTo)|]", "true")
         ),
         Create(
-            "SnapshotIgnoresCommit",
+            "SnapshotIgnoresSentCommit",
             "A snapshot read does not wait for a commit that has been sent.",
             new Patch("?? ([|isCommitting|] ? null", "false")
         ) with
