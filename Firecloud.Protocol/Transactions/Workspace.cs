@@ -406,12 +406,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private Phase? TryApply(Entry entry, Operation operation, bool mustBeShort, out OperationResult result)
     {
         CountWrite(entry, -1);
-        var function = operation as CollectionOperation;
-        var needsTree = function is not null && (!function.IsRead || ValueKinds.IsTree(entry.Changes.Current.ValueKind));
-        result = needsTree ? default : entry.Run(operation, _limits.MaxValueBytes);
-        if (function is not null && !needsTree)
-            result = function.ReadFlat(result);
-        needsTree |= result.Outcome == Outcome.NeedsTree;
+        result = operation is CollectionOperation ? default : entry.Run(operation, _limits.MaxValueBytes);
+        var needsTree = operation is CollectionOperation || result.Outcome == Outcome.NeedsTree;
         var fetch = needsTree ? TryRunOnTree(entry, operation, mustBeShort, out result) : null;
         CountWrite(entry, 1);
         return fetch;
