@@ -196,8 +196,15 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
     [Fact]
     public async Task Aspire_sample_passes_its_failover_test()
     {
-        var run = await PackedSamples.RunAsync(Path.Combine(samples.Folder, "aspire", "Tests"), "test", "--nologo");
-        Assert.True(run.ExitCode == 0 && run.Output.Contains("Passed!", StringComparison.Ordinal), $"{run}");
+        var info = PackedSamples.Dotnet(
+            Path.Combine(samples.Folder, "aspire", "Tests"),
+            "test",
+            "-l",
+            "console;verbosity=normal"
+        );
+        info.Environment.Remove("VSTEST_DISABLE_STANDARD_OUTPUT_FORWARDING"); // A failure must show the logs of the nodes.
+        var run = await DotnetSdk.RunAsync(info);
+        Assert.True(run.ExitCode == 0 && run.Output.Contains("Passed: 1", StringComparison.Ordinal), $"{run}");
     }
 
     [Fact]

@@ -9,6 +9,8 @@ namespace Firecloud.Aspire.Hosting;
 /// <summary>Runs each node of a cluster as a process of the .NET tool, so that the dashboard can stop and start it.</summary>
 internal static class LocalNodes
 {
+    private const string InstallerName = "firecloud-installer";
+
     private static readonly string ToolVersion = typeof(LocalNodes)
         .Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()!
         .InformationalVersion.Split('+')[0];
@@ -26,9 +28,8 @@ internal static class LocalNodes
 
     private static ExecutableResource AddNode(IResourceBuilder<FirecloudResource> cluster, int index, int count)
     {
-        var node = cluster
-            .ApplicationBuilder.AddExecutable($"{cluster.Resource.Name}-{index}", "dotnet", ".")
-            .WithArgs("tool", "exec", $"firecloud@{ToolVersion}", "--yes", "--", "serve", "--dev")
+        var node = AddTool(cluster.ApplicationBuilder, $"{cluster.Resource.Name}-{index}", "serve", "--dev")
+            .WaitForCompletion(GetInstaller(cluster))
             .WithParentRelationship(cluster)
             .WithIconName("Server")
             .WithEnvironment("FIRECLOUD__NODE", index.ToString(CultureInfo.InvariantCulture))
@@ -51,6 +52,19 @@ internal static class LocalNodes
         }
         return node.WithEnvironment(context => AddClusterSettingsAsync(cluster.Resource, context)).Resource;
     }
+
+    // Concurrent downloads of the tool fail, so one process fetches it for all nodes of the application.
+    private static IResourceBuilder<ExecutableResource> GetInstaller(IResourceBuilder<FirecloudResource> cluster) =>
+        cluster.ApplicationBuilder.TryCreateResourceBuilder<ExecutableResource>(InstallerName, out var existing)
+            ? existing
+            : AddTool(cluster.ApplicationBuilder, InstallerName, "--version").WithParentRelationship(cluster);
+
+    private static IResourceBuilder<ExecutableResource> AddTool(
+        IDistributedApplicationBuilder builder,
+        string name,
+        params string[] arguments
+    ) =>
+        builder.AddExecutable(name, "dotnet", ".", "tool", "exec", $"firecloud@{ToolVersion}", "--yes", "--").WithArgs(arguments);
 
     // The endpoint has no proxy, because a proxy would keep accepting connections for a node that has stopped.
     private static IResourceBuilder<ExecutableResource> WithListener(

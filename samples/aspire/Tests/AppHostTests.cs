@@ -5,7 +5,7 @@ using Xunit;
 
 public sealed class AppHostTests : IDisposable
 {
-    private readonly CancellationTokenSource _deadline = new(TimeSpan.FromMinutes(3));
+    private readonly CancellationTokenSource _deadline = new(TimeSpan.FromMinutes(5));
 
     public void Dispose() => _deadline.Dispose();
 
