@@ -293,26 +293,38 @@ internal sealed class Gateway
         _home.QuorumLostMs ??= nowMs;
         _queue.OnTick(nowMs);
         _delayed.Release(nowMs);
-        var resendBytes = _limits.WindowBytes;
+        List<PendingRequest>? cacheWrites = null;
         foreach (var pending in _pending.Values.ToArray())
         {
             if (pending.DeadlineMs <= nowMs)
                 Abandon(pending, RefusalCode.TimedOut, FailureResults.DescribeTimeout(pending, Router));
+            else if (pending is { HasAwaitedEviction: true, Target: < 0 })
+                (cacheWrites ??= []).Add(pending);
             else if (pending.RetryAtMs > nowMs)
                 continue;
             else if (pending.Target < 0)
-            {
-                // The writes that awaited an eviction are outside the window. Sent together, they could overrun the cache margin.
-                if (pending.HasAwaitedEviction && resendBytes <= 0)
-                    continue;
-                resendBytes -= pending.HasAwaitedEviction ? pending.Operation.SizeInBytes : 0;
                 Send(pending);
-            }
             else
             {
                 pending.TimedOutAttempts++;
                 StartNextAttempt(pending, excludedMembers: [pending.Target]);
             }
+        }
+        if (cacheWrites is not null)
+            ResendCacheWrites(cacheWrites);
+    }
+
+    // An eviction ends the backoff, and the oldest write goes first. Otherwise, new writes could take the freed space every time.
+    private void ResendCacheWrites(List<PendingRequest> writes)
+    {
+        // These writes are outside the window. Sent together, they could overrun the cache margin.
+        var remainingBytes = _limits.WindowBytes;
+        foreach (var write in writes.OrderBy(write => write.DeadlineMs))
+        {
+            if (remainingBytes <= 0 || (write.RetryAtMs > _nowMs && AwaitsEviction!(write)))
+                continue;
+            remainingBytes -= write.Operation.SizeInBytes;
+            Send(write);
         }
     }
 

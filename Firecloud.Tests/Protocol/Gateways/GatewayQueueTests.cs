@@ -77,6 +77,24 @@ public sealed class GatewayQueueTests
     }
 
     [Fact]
+    public void Eviction_ends_the_backoff_of_the_cache_write_with_the_earliest_deadline()
+    {
+        _harness.Gateway.AwaitsEviction = _ => true;
+        Submit(timeoutMs: 5000);
+        _harness.Reply(_harness.TakeSingleRequest(), ReplyStatus.Busy);
+        Submit(timeoutMs: 4000);
+        var earliest = _harness.TakeSingleRequest();
+        _harness.Reply(earliest, ReplyStatus.Busy);
+        _harness.AdvanceTime(1);
+        Assert.Empty(_harness.TakeAllRequests());
+
+        _harness.Gateway.AwaitsEviction = _ => false;
+        _harness.AdvanceTime(1);
+
+        Assert.Equal(earliest.Request.Id, _harness.TakeSingleRequest().Request.Id);
+    }
+
+    [Fact]
     public void Busy_reply_does_not_refuse_a_request_when_an_earlier_attempt_may_have_been_applied()
     {
         _harness.AnnounceBallot();
