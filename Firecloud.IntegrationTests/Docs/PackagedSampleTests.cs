@@ -204,7 +204,7 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         );
         info.Environment.Remove("VSTEST_DISABLE_STANDARD_OUTPUT_FORWARDING"); // A failure must show the logs of the nodes.
         var run = await DotnetSdk.RunAsync(info);
-        Assert.True(run.ExitCode == 0 && run.Output.Contains("Passed: 1", StringComparison.Ordinal), $"{run}");
+        Assert.True(run.ExitCode == 0 && run.Output.Contains("Passed: 2", StringComparison.Ordinal), $"{run}");
     }
 
     [Fact]

@@ -16,7 +16,6 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
         firecloud.resp.listen = "127.0.0.1:0"
         firecloud.storage.memory-limit = 5 MiB
         firecloud.advanced.storage.write-buffer = 1 MiB
-        firecloud.advanced.storage.reserve = 12 MiB
         """;
 
     private readonly SmallDisks _disks = new();
@@ -66,7 +65,8 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
               redis.call('XREADGROUP', 'GROUP', 'g', consumer, 'COUNT', 1, 'STREAMS', KEYS[1], '>')
             end
             """;
-        await StartFullAsync(onDisk, nodes == 1 ? [1] : [2, 1, 1, 1]);
+        // A tier is a sixteenth of the reserve. It must exceed the write buffer, by which a flush changes the free space.
+        await StartFullAsync(onDisk, nodes == 1 ? [1] : [2, 1, 1, 1], reserveMebibytes: 24);
         await using var redis = await _cluster.ConnectAsync(nodes - 1);
         var random = new Random(1);
         var invalidation = Operation.Put([2]) with { FreesSpace = true };
@@ -138,9 +138,10 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
         }
     }
 
-    private async Task StartFullAsync(bool onDisk, int[] votes, int keys = ReserveWorkload.KeyCount)
+    private async Task StartFullAsync(bool onDisk, int[] votes, int keys = ReserveWorkload.KeyCount, int reserveMebibytes = 12)
     {
-        _cluster = await InProcessCluster.StartAsync(votes, Settings, directory: onDisk ? _disks.Mount(votes.Length, 48) : null);
+        var settings = $"{Settings}\nfirecloud.advanced.storage.reserve = {reserveMebibytes} MiB";
+        _cluster = await InProcessCluster.StartAsync(votes, settings, directory: onDisk ? _disks.Mount(votes.Length, 48) : null);
         foreach (var node in _cluster.RunningNodes)
             await _cluster.StartRespServerAsync(node);
         await using var redis = await _cluster.ConnectAsync();

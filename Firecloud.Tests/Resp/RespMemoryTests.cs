@@ -171,6 +171,8 @@ public sealed class RespMemoryTests
             {
                 greedy.Add(await cluster.ConnectAsync());
                 await TrySendAsync(greedy[^1], incompleteCommand);
+                // If the server read all commands at once, each would still be smaller than the value at the memory limit.
+                await Polling.UntilAsync(() => cluster.Resp(0).Counters.Evicted >= i, "the server has read the command");
             }
             // The 8 MiB limit leaves room for only the well-behaved client and one greedy client.
             await Polling.UntilAsync(() => cluster.Resp(0).ClientCount == 2, "clients above the memory limit are evicted");

@@ -39,13 +39,21 @@ public sealed class AppHostTests : IDisposable
         data.Delete(recursive: true);
     }
 
-    private async Task<DistributedApplication> StartAsync(string dataDirectory)
+    [Fact]
+    public async Task Store_without_a_data_directory_starts_empty()
+    {
+        await using var app = await StartAsync(dataDirectory: null);
+        using var web = app.CreateHttpClient("web");
+        Assert.Equal("1", await web.GetStringAsync("/"));
+    }
+
+    private async Task<DistributedApplication> StartAsync(string? dataDirectory)
     {
         var builder = await DistributedApplicationTestingBuilder.CreateAsync<Projects.AppHost>(_deadline.Token);
-        builder
-            .CreateResourceBuilder<FirecloudResource>("store")
-            .WithDataDirectory(dataDirectory)
-            .WithEnvironment("FIRECLOUD__STORAGE__CACHES", "cache:*");
+        var store = builder.CreateResourceBuilder<FirecloudResource>("store");
+        store.WithEnvironment("FIRECLOUD__STORAGE__CACHES", "cache:*");
+        if (dataDirectory is not null)
+            store.WithDataDirectory(dataDirectory);
         var app = await builder.BuildAsync(_deadline.Token);
         await app.StartAsync(_deadline.Token);
         foreach (var name in new[] { "store-0", "store-1", "store-2", "store-3", "web" })
