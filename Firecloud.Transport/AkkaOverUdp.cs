@@ -6,12 +6,18 @@ using Akka.Event;
 using Akka.Remote;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Runtime;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Transport;
 
 /// <summary>Creates actor systems that use the UDP transport for remoting.</summary>
 public static partial class AkkaOverUdp
 {
+    private static readonly Config SlowSystemMessageTimers = """
+        akka.remote.resend-interval = 1 h
+        akka.remote.system-message-ack-piggyback-timeout = 1 h
+        """;
+
     /// <summary>
     /// Gets the Akka configuration that the UDP transport requires. It selects the transport, allows only Firecloud frames to be
     /// serialized, and prevents Akka from quarantining unreachable nodes.
@@ -31,6 +37,9 @@ public static partial class AkkaOverUdp
     public static ActorSystem CreateSystem(string name, Config config)
     {
         var filter = new LogFilterBuilder().ExcludeMessageRegex(OutageMessage()).Build();
+        // Each peer has two timers for system messages, which would wake an idle process for nothing.
+        if (!config.GetBoolean($"{UdpSettings.Section}.advanced.system-messages", true))
+            config = SlowSystemMessageTimers.WithFallback(config);
         try
         {
             return ActorSystem.Create(name, ActorSystemSetup.Create(BootstrapSetup.Create().WithConfig(config), filter));

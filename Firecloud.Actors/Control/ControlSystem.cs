@@ -6,6 +6,7 @@ using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
 using AkkaMember = Akka.Cluster.Member;
@@ -36,6 +37,7 @@ internal sealed class ControlSystem
     public ControlSystem(ActorSystem owner, NodeSettings settings, long? freeBytes)
     {
         System = AkkaOverUdp.CreateSystem(Name, CreateConfig(owner.Settings.Config, settings, freeBytes));
+        PeerDirectory.For(System).IsIdle = true; // Gossip opens a session with every node, and rarely uses it.
         _cluster = Cluster.Get(System);
         if (owner.Scheduler is SleepingScheduler scheduler)
             ((SleepingScheduler)System.Scheduler).SharedTimer = scheduler.SharedTimer;

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Text.Json;
 using Akka.Actor;
 using Firecloud.Protocol.Cluster;
@@ -5,6 +6,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Control;
@@ -16,6 +18,8 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
 {
     private static readonly TimeSpan QueryTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
+
+    private readonly ConcurrentDictionary<Address, bool> _contacted = new();
 
     /// <summary>Returns the configuration of a node, or null if the node does not respond.</summary>
     public async Task<ConfigurationReply?> GetConfigurationAsync(string node, CancellationToken cancellationToken) =>
@@ -48,6 +52,16 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
         Resolve($"{member}", ActorNames.SlotCleaner)
             .Tell(new Frame(Codec.AnyCluster.Encode(new CleanupRequest())), ActorRefs.NoSender);
 
+    /// <summary>
+    /// Closes the associations with the nodes that have been queried, which stops their keep-alives. Only a spare may call this
+    /// method, because a member's requests share these associations.
+    /// </summary>
+    public void Disconnect()
+    {
+        foreach (var address in _contacted.Keys.Where(address => _contacted.TryRemove(address, out _)))
+            _ = UdpTransport.Manage(system, new RenewSession(address));
+    }
+
     private IActorRef Resolve(string node, string actor) =>
         RemoteActors.Resolve(system, nodeSystemName, node, $"user/{ActorNames.Node}/{actor}");
 
@@ -73,6 +87,7 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
     private Task<object?> AskAsync(string node, object request, TimeSpan timeout, CancellationToken cancellationToken)
     {
         var master = Resolve(node, ActorNames.Master);
+        _contacted[master.Path.Address] = true;
         var codec = Codec.AnyCluster;
         return RemoteActors.AskAsync(master, codec.Encode(request), codec.DecodeOrNull, timeout, cancellationToken);
     }

@@ -29,11 +29,12 @@ internal sealed class OtherCells
         _self = self;
         _codec = new Codec(Votes.MaxMembers, node.Configuration.Shards);
         _nodes = new RemoteActors(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Clients}");
-        Links = new CellLinks(gateway, node.Settings.FrameSize, member => _nodes.IsLinkUp(member.Host, member.Port))
+        Links = new CellLinks(gateway, node.Settings.FrameSize, member => _nodes.IsLinkUp(member.Host, member.Port));
+        Links.Changed = () =>
         {
-            TracksPrimaries = node.Settings.Resp.ClusterListen is not null,
+            node.OtherCells = Links.CreateView();
+            PeerDirectory.For(system).OtherCellMembers = Links.Addresses.ToHashSet();
         };
-        Links.Changed = () => node.OtherCells = Links.CreateView();
     }
 
     public CellLinks Links { get; }
@@ -59,6 +60,9 @@ internal sealed class OtherCells
     /// <summary>Handles a frame if it is a response from a member of another cell, and returns false otherwise.</summary>
     public bool TryHandle(Frame frame, IActorRef sender)
     {
+        // A new cell can announce its primary before this node has learned of the cell.
+        if (IsHeartbeat(frame) && !Links.Contains(ToMember(sender.Path.Address)))
+            return true;
         if (
             !Links.Placement.HasOtherCells
             || Codec.PeekKind(frame.Bytes.Span)

@@ -24,6 +24,7 @@
 //   RangePageRequest     the replicas                    RangePage with the records to copy
 //   Ingest               the replicas of another cell    IngestAck
 //   MapUpdate            master actors of other cells    MapUpdate
+//   ConfigurationReply   coordinators of other cells     nothing
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
@@ -31,6 +32,7 @@ using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
@@ -61,6 +63,12 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     private readonly AdminAuthorizer _authorizer;
     private readonly MembershipChangeRunner _changes;
     private readonly StatusReporter _status;
+    private readonly RemoteActors _coordinators = new(
+        Context.System,
+        Context.System.Name,
+        $"user/{ActorNames.Node}/{ActorNames.Coordinator}"
+    );
+    private IReadOnlyList<string> _announcedAddresses = [];
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
     private MembershipViewChanged? _membershipView;
@@ -113,6 +121,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 Unhandled(message);
                 break;
         }
+        AnnouncePrimary();
         _ticker.IsBusy = _changes.IsBusy;
     }
 
@@ -152,21 +161,37 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     }
 
     // Even a client without rights may read the configuration. It could not otherwise connect and receive a permission error.
-    private void OnConfigurationRequest(Frame frame)
+    private void OnConfigurationRequest(Frame frame) =>
+        Sender.Tell(
+            _node.Encode(DescribeConfiguration(Sender) with { Rights = _authorizer.GetRights(_node, Sender, frame) }),
+            Self
+        );
+
+    // Other cells redirect Redis Cluster clients to this cell's primary. Polling for it would grow with the number of cells.
+    private void AnnouncePrimary()
     {
-        var rights = _authorizer.GetRights(_node, Sender, frame);
+        if (_node.Service.ClusterAddresses.SequenceEqual(_announcedAddresses))
+            return;
+        _announcedAddresses = _node.Service.ClusterAddresses;
+        foreach (var member in _node.OtherCells.Placement.OtherCells.SelectMany(cell => cell.Members))
+        {
+            var coordinator = _coordinators.Get(member.Host, member.Port);
+            coordinator.Tell(_node.Encode(DescribeConfiguration(coordinator)), Self);
+        }
+    }
+
+    private ConfigurationReply DescribeConfiguration(IActorRef recipient)
+    {
         var isReady =
             _membershipView is { State: NodeState.Voting } view && !view.Demoted.Contains(_node.Self) && !_node.IsWarmingUp;
-        var version = UdpTransport.FindPeer(Context.System, Sender.Path.Address)?.Version ?? 0;
+        var version = UdpTransport.FindPeer(Context.System, recipient.Path.Address)?.Version ?? 0;
         // If the members reported the smallest limits to each other, a limit could never rise again.
-        var limits = _node.IsMemberAddress(Sender.Path.Address) ? _node.Settings.Limits : _node.Limits;
-        var configuration = new ConfigurationReply(_node.Self, _node.Configuration, limits.ForVersion(version), isReady)
+        var limits = _node.IsMemberAddress(recipient.Path.Address) ? _node.Settings.Limits : _node.Limits;
+        return new ConfigurationReply(_node.Self, _node.Configuration, limits.ForVersion(version), isReady)
         {
             ClusterId = _node.ClusterId,
-            Rights = rights,
             RedisClusterAddresses = _node.Service.ClusterAddresses,
         };
-        Sender.Tell(_node.Encode(configuration), Self);
     }
 
     // Fetches fresh transport statistics each time the node's status is requested, so that the status shows the current routes.

@@ -101,7 +101,7 @@ internal sealed class NodeActor : UntypedActor
         );
         var coordinator = Context.ActorOf(
             Props.Create(() => new CoordinatorActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
-            "coordinator"
+            ActorNames.Coordinator
         );
         _master = Context.ActorOf(Props.Create(() => new MasterActor(_node)), ActorNames.Master);
         var master = _master;
@@ -159,7 +159,7 @@ internal sealed class NodeActor : UntypedActor
         var address = system.Provider.DefaultAddress.WithHost(member.Host).WithPort(member.Port);
         return new Peer(
             ResolveFastPath(ActorNames.Replica),
-            ResolveFastPath("coordinator"),
+            ResolveFastPath(ActorNames.Coordinator),
             ResolveRemote("links"),
             ResolveRemote(ActorNames.Master),
             ResolveFastPath("watch")

@@ -86,6 +86,8 @@ internal sealed class MapPoller
         var reply = node is null ? null : await _queries.GetConfigurationAsync(node, cancellationToken).ConfigureAwait(false);
         var isMerged = Merge(reply?.Placement?.Map);
         _contact = isMerged && reply!.Ready && Random.Shared.Next(30) > 0 ? node : null;
+        if (isMerged && _contact is null && reply!.Ready)
+            _queries.Disconnect();
         return isMerged;
     }
 

@@ -208,7 +208,9 @@ internal sealed class SpareNode : IAsyncDisposable
             {
                 // Poll for the cluster map only until the data node has its own copy. From then on, other cells notify the data
                 // node if its cell is removed.
-                if (!_poller.Merge(node.Cells.Placement.Map))
+                if (_poller.Merge(node.Cells.Placement.Map))
+                    _queries.Disconnect();
+                else
                     await _poller.PollAsync(mayChangeCluster: false, cancellationToken).ConfigureAwait(false);
                 if (!TryRevoke(_poller.Map!))
                     await Task.Delay(_settings.Control.Interval, cancellationToken).ConfigureAwait(false);

@@ -19,7 +19,6 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 {
     private const int HeartbeatIntervalMs = 250;
     private const int RoundsPerRefresh = 8;
-    private const int RoundsPerPrimaryCheck = 2;
 
     private readonly List<CellLink> _links = [];
     private readonly Dictionary<(string Host, int Port), (CellLink Link, int Member)> _byAddress = [];
@@ -40,8 +39,8 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     /// <summary>Gets or sets a callback that runs when the cluster map or the set of reachable members has changed.</summary>
     public Action? Changed { get; set; }
 
-    /// <summary>Gets a value indicating whether each cell is polled for its primary, which Redis Cluster clients need.</summary>
-    public bool TracksPrimaries { get; init; }
+    /// <summary>Gets the addresses of the members of all linked cells.</summary>
+    public IEnumerable<(string Host, int Port)> Addresses => _byAddress.Keys;
 
     /// <inheritdoc cref="CellRouter.Placement"/>
     public Placement Placement => gateway.Router.Placement;
@@ -146,7 +145,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
             case ConfigurationReply reply:
                 var (isVerified, fault) = CellComparison.Compare(Placement.Map, link.Cell, reply.Placement);
                 OnHeartbeatResponse(link, member, reply, isVerified, fault);
-                if (isVerified && TracksPrimaries)
+                if (isVerified)
                     UpdateRedisAddresses(link, reply.RedisClusterAddresses);
                 break;
             case ReplyBatch batch when batch.From == member && isTrusted:
@@ -213,8 +212,6 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         }
         foreach (var link in _links)
         {
-            if (TracksPrimaries && _rounds % RoundsPerPrimaryCheck == 0 && link.Responsive is { IsEmpty: false } members)
-                SendHeartbeat(link, members.ElementAt(_rounds / RoundsPerPrimaryCheck % members.Count));
             link.View.OnTick(nowMs, HeartbeatIntervalMs, gateway.TimeoutMultiplier);
             foreach (var member in link.View.TakeUnresponsive(nowMs))
                 Unresponsive.Enqueue(link.Members[member]);

@@ -12,6 +12,9 @@ internal static class ActorNames
     /// <summary>The name of the actor that hosts the replica. Only peers with the members' secret can reach it.</summary>
     public const string Replica = "replica";
 
+    /// <summary>The name of the actor that hosts the coordinator. Only peers with the members' secret can reach it.</summary>
+    public const string Coordinator = "coordinator";
+
     /// <summary>The name of the actor that serves range reads. Only peers with the members' secret can reach it.</summary>
     public const string Ranges = "ranges";
 

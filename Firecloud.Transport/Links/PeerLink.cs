@@ -162,7 +162,7 @@ internal sealed class PeerLink
             var isValid = session.Receive(header.Number, payload, nowUs);
             if (session.Counters.Duplicates == duplicatesBefore)
                 RecordArrivalPath(nowUs, from, via);
-            if (_node.Peers.IsIdle)
+            if (_node.Peers.IsIdle || session.KeepaliveGroupSize > 0)
                 session.OnReceivedWhileIdle(nowUs);
             if (_sessions.CloseIfOverBudget(nowUs))
                 return DatagramError.None;
@@ -507,6 +507,9 @@ internal sealed class PeerLink
         _sessions.Current?.SetOnDemand(!_peer.IsPersistent && (_node.Routes is not null || _node.Peers.IsIdle), nowUs);
         if (_peer.IsPersistent)
             return;
+        var group = _node.Peers.OtherCellMembers;
+        var isInGroup = _peer.Address is { Host: { } host, Port: { } port } && group.Contains((host, port));
+        _sessions.Current?.KeepaliveGroupSize = isInGroup ? group.Count : 0;
         FollowHostName(nowUs);
         var reapUs = _node.Settings.IdleReapUs;
         if (_sessions.Current is { } session)

@@ -91,8 +91,11 @@ internal sealed class PeerDirectory
             Volatile.Write(ref _longestPauseUs, lateUs);
     }
 
-    /// <summary>Gets or sets whether the transport's only user is an idle client, which needs fewer keep-alives.</summary>
+    /// <summary>Gets or sets whether the transport is rarely used, as in an idle client, and needs fewer keep-alives.</summary>
     public bool IsIdle { get; set; }
+
+    /// <summary>Gets or sets the members of other cells, whose idle sessions share a constant rate of keep-alives.</summary>
+    public IReadOnlySet<(string Host, int Port)> OtherCellMembers { get; set; } = new HashSet<(string, int)>();
 
     /// <summary>Returns the longest lateness of the timer thread since the previous call, in milliseconds.</summary>
     public long TakeLongestPauseMs() => Interlocked.Exchange(ref _longestPauseUs, 0) / 1000;

@@ -226,16 +226,24 @@ internal sealed class Keepalive(long intervalUs, long nowUs)
 {
     private const int IdleFactor = 10;
 
+    // The number of sessions in a group up to which each of them has the full idle rate.
+    private const int FullRateSessions = 4;
+
     private long _lastUs = nowUs;
 
     /// <summary>Gets or sets whether keep-alives are sent at a tenth of the normal rate.</summary>
     public bool IsSlow { get; set; }
 
+    /// <summary>Gets or sets the number of sessions that share one rate of slow keep-alives, or 0 if it is not shared.</summary>
+    public int GroupSize { get; set; }
+
     /// <summary>Gets whether the next packet must contain a PING frame.</summary>
     public bool IsDue { get; private set; }
 
     /// <summary>Gets the time at which <see cref="OnTimer"/> must be called, in microseconds.</summary>
-    public long DeadlineUs => _lastUs + (IsSlow ? IdleFactor * intervalUs : intervalUs);
+    public long DeadlineUs => _lastUs + (IsSlow ? SlowIntervalUs : intervalUs);
+
+    private long SlowIntervalUs => IdleFactor * intervalUs * Math.Max(GroupSize, FullRateSessions) / FullRateSessions;
 
     /// <summary>Makes a keep-alive due immediately.</summary>
     public void Trigger() => IsDue = true;

@@ -112,6 +112,13 @@ internal sealed class Session
 
     public long PeerWindowBytes { get; }
 
+    /// <inheritdoc cref="Keepalive.GroupSize"/>
+    public int KeepaliveGroupSize
+    {
+        get => _keepalive.GroupSize;
+        set => _keepalive.GroupSize = value;
+    }
+
     /// <summary>
     /// Gets whether the peer is reachable. The peer becomes unreachable if no round trip completes within
     /// <see cref="SessionSettings.UnreachableAfterUs"/>. The next round trip makes it reachable again.
@@ -288,7 +295,7 @@ internal sealed class Session
     }
 
     /// <summary>
-    /// Saves timer wake-ups after an idle client has received a packet. The acknowledgement does not wait for data to carry it,
+    /// Saves timer wake-ups after an idle session has received a packet. The acknowledgement does not wait for data to carry it,
     /// and the next keep-alive waits until the peer's is overdue.
     /// </summary>
     public void OnReceivedWhileIdle(long nowUs)

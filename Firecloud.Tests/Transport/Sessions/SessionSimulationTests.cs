@@ -116,6 +116,26 @@ public class SessionSimulationTests
         Assert.True(mesh.A.Session.Reachable && mesh.B.Session.Reachable);
     }
 
+    [Theory, InlineData(4), InlineData(12), InlineData(96)]
+    public void Idle_sessions_of_a_group_together_send_four_keepalives_per_second(int groupSize)
+    {
+        const int Seconds = 240;
+        var mesh = new Mesh(1, lossless: true);
+        foreach (var session in new[] { mesh.A.Session, mesh.B.Session })
+        {
+            session.SetOnDemand(true, mesh.Now);
+            session.KeepaliveGroupSize = groupSize;
+        }
+        mesh.Run(2_000_000, write: false);
+        var sentBefore = mesh.A.Session.Counters.PacketsOut;
+
+        mesh.Run(Seconds * 1_000_000, write: false);
+
+        // The count includes the acknowledgements of the peer's keep-alives.
+        Assert.InRange((mesh.A.Session.Counters.PacketsOut - sentBefore) * groupSize / Seconds, 3, 8);
+        Assert.True(mesh.A.Session.Reachable);
+    }
+
     [Fact]
     public void Idle_client_acknowledges_a_keepalive_without_a_timer()
     {

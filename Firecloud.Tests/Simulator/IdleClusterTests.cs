@@ -1,0 +1,48 @@
+using Firecloud.Simulator.Engine;
+using Firecloud.Simulator.Options;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.Simulator;
+
+/// <summary>Counts the protocol messages of idle clusters. The simulator includes neither the transport nor gossip.</summary>
+public sealed class IdleClusterTests(ITestOutputHelper output)
+{
+    private const int TickMs = 250;
+    private const int Seconds = 20;
+
+    [Fact]
+    public void Idle_node_of_100_sends_no_more_messages_than_a_node_of_8() =>
+        Assert.InRange(CountMessagesPerNode(cells: 25), 1, CountMessagesPerNode(cells: 2));
+
+    private long CountMessagesPerNode(int cells)
+    {
+        var options = new SimOptions
+        {
+            Cells = new CellOptions { Votes = [.. Enumerable.Repeat<int[]>([2, 1, 1, 1], cells)], StartsSpread = true },
+            Shards = 64,
+            Clients = 0,
+            Fifo = true,
+            AllowsReconfiguration = true,
+        };
+        var simulation = new Simulation(1, options);
+        Idle(simulation);
+        var sentBefore = simulation.Network.SentCount;
+        Idle(simulation);
+        var count = (simulation.Network.SentCount - sentBefore) / simulation.NodeCount;
+        output.WriteLine($"{simulation.NodeCount} nodes: {count} messages per node in {Seconds} s");
+        return count;
+    }
+
+    // The simulator skips the ticks of idle nodes, so they are scheduled explicitly.
+    private static void Idle(Simulation simulation)
+    {
+        var endMs = simulation.NowMs + (Seconds * 1000);
+        for (var delayMs = TickMs; delayMs <= Seconds * 1000; delayMs += TickMs)
+        {
+            foreach (var node in simulation.Nodes)
+                simulation.Schedule(delayMs, new SimEvent(EventKind.Tick, node.Id, node.Id, null, node.Incarnation));
+        }
+        simulation.RunUntil(() => simulation.NowMs >= endMs);
+    }
+}
