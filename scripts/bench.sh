@@ -55,10 +55,13 @@ FIRECLOUD_COMMIT="$(git rev-parse --short HEAD 2>/dev/null || echo unknown)"
 export FIRECLOUD_COMMIT FIRECLOUD_DLL="$dll"
 # Disable tiered compilation, because recompilation in the first minutes of a process uses far more CPU than idle watchers do.
 if [[ "$1" == watch ]]; then export DOTNET_TieredCompilation=0 DOTNET_ReadyToRun=0; fi
-# Twelve nodes would recompile for many minutes, and those of a new cell would start last. All keep their precompiled code.
-if [[ "$1" == cells ]]; then export DOTNET_TieredCompilation=0; fi
+# Sixteen nodes would recompile for many minutes, so they keep their precompiled code. Their idle threads must not spin.
+if [[ "$1" == cells ]]; then export DOTNET_TieredCompilation=0 DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0; fi
 bench=(dotnet testing/Firecloud.Bench/bin/Release/net10.0/Firecloud.Bench.dll "$@")
-if [[ " $* " =~ \ --mtu[\ =]([0-9]+)\  ]]; then
-    exec unshare --map-root-user --net sh -c "ip link set lo mtu ${BASH_REMATCH[1]} up && exec \"\$@\"" sh "${bench[@]}"
+mtu=
+if [[ "$1" == cells ]]; then mtu=1500; fi
+if [[ " $* " =~ \ --mtu[\ =]([0-9]+)\  ]]; then mtu="${BASH_REMATCH[1]}"; fi
+if [[ -n "$mtu" ]]; then
+    exec unshare --map-root-user --net sh -c "ip link set lo mtu $mtu up && exec \"\$@\"" sh "${bench[@]}"
 fi
 exec "${bench[@]}"

@@ -1,75 +1,67 @@
-using System.Diagnostics;
-using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Stores;
 using Firecloud.Client;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Model;
-using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.TestSupport.Processes;
+using StackExchange.Redis;
 
 namespace Firecloud.Bench.Cells;
 
-/// <summary>The connections and keys of one caller.</summary>
-/// <param name="Routed">A connection to the Redis Cluster port of one cell's master.</param>
-/// <param name="CellKeys">The keys that CLUSTER SLOTS assigns to that master.</param>
-/// <param name="Standalone">A connection to the ordinary Redis port of that master.</param>
-/// <param name="Library">A .NET client, which several callers share.</param>
-/// <param name="Keys">The keys of all cells.</param>
-internal sealed record CellCaller(
-    RespClient Routed,
-    string[] CellKeys,
-    RespClient Standalone,
-    FirecloudClient Library,
-    string[] Keys
-);
-
-/// <summary>A cluster with the same number of keys and callers for each cell.</summary>
+/// <summary>A preloaded cluster with equal cells and <see cref="LimitedLinks"/>, and one client of each kind.</summary>
 internal sealed class CellCluster : IAsyncDisposable
 {
-    private const int KeysPerCell = 5000;
-    private const int LibraryClients = 4;
-    private const string Host = "127.0.0.1";
+    private const int KeyCount = 1000;
+    private const int DataPort = 8808;
+    private const int RedisPort = 7379;
+    private const int RedisClusterPort = 7579;
 
-    private static readonly TimeSpan IdleTime = TimeSpan.FromSeconds(2);
+    // A full link delays the master's heartbeats by more than the default margin. The master would be demoted, and so would each
+    // member that took over its load.
+    private const string Settings = "firecloud.advanced.health.slow-margin = 200 ms";
+
+    // The texts of the log messages F105 and F106.
+    private static readonly string[] LinkFailureTexts = ["is down; relaying", "is unreachable over UDP"];
 
     private readonly ProcessCells _cells;
-    private readonly int[] _standalonePorts;
-    private readonly int[] _clusterPorts;
-    private readonly List<FirecloudClient> _libraries = [];
+    private ConnectionMultiplexer? _redis;
 
-    private CellCluster(int cells, bool onDisk)
+    private CellCluster(int cells)
     {
-        var nodes = cells * ProcessCells.CellSize;
-        var ports = FreePorts.Tcp(2 * nodes);
-        _standalonePorts = ports[..nodes];
-        _clusterPorts = ports[nodes..];
+        string[] hosts = [.. Enumerable.Range(0, cells * ProcessCells.CellSize).Select(LimitedLinks.GetHost)];
         var options = new ProcessClusterOptions
         {
             HostDll = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable),
-            OnDisk = onDisk,
-            Addresses = [.. FreePorts.Udp(nodes).Select(port => $"{Host}:{port}")],
-            RespPorts = _standalonePorts,
+            Settings = Settings,
+            Addresses = [.. hosts.Select(host => $"{host}:{DataPort}")],
+            RespPorts = [.. hosts.Select(_ => RedisPort)],
         };
         _cells = new ProcessCells(options, cells);
-        foreach (var (node, port) in _clusterPorts.Index())
-            File.AppendAllText(_cells.Nodes.ConfigFile(node), $"firecloud.resp.cluster.listen = \"{Host}:{port}\"\n");
+        foreach (var (node, host) in hosts.Index())
+            File.AppendAllText(_cells.Nodes.ConfigFile(node), $"firecloud.resp.cluster.listen = \"{host}:{RedisClusterPort}\"\n");
     }
 
-    public List<CellCaller> Callers { get; } = [];
+    /// <summary>Gets the keys of each cell.</summary>
+    public string[][] KeysByCell { get; private set; } = [];
 
-    /// <summary>Gets the number of cores that each node uses without any requests.</summary>
-    public double[] IdleCores { get; private set; } = [];
+    public FirecloudClient Client => _cells.Client;
 
-    public static async Task<CellCluster> StartAsync(int cells, bool onDisk)
+    /// <summary>Gets a StackExchange.Redis client in cluster mode, with default settings.</summary>
+    public IDatabase Redis => _redis!.GetDatabase();
+
+    public static async Task<CellCluster> StartAsync(int cells)
     {
-        var cluster = new CellCluster(cells, onDisk);
+        await LimitedLinks.ResetAsync();
+        var cluster = new CellCluster(cells);
         try
         {
             await cluster._cells.StartAsync();
-            while (cluster._libraries.Count < LibraryClients)
-                cluster._libraries.Add(await FirecloudClient.ConnectAsync(cluster._cells.Seeds, new FirecloudClientOptions()));
-            await cluster.GrowAsync(cells);
+            var map = cells > 1 ? await cluster.AddCellsAsync() : null;
+            string[] keys = [.. Enumerable.Range(0, KeyCount).Select(i => $"key:{i}")];
+            cluster.KeysByCell = [.. keys.GroupBy(key => map?.Locate(new Key(key)).Cell).Select(cell => cell.ToArray())];
+            foreach (var chunk in keys.Chunk(100))
+                await Task.WhenAll(chunk.Select(key => CellLoad.PutAsync(cluster, key)));
+            cluster._redis = await ConnectionMultiplexer.ConnectAsync($"{LimitedLinks.GetHost(0)}:{RedisClusterPort}");
+            await LimitedLinks.LimitAsync(cluster._cells.Nodes.Count);
             return cluster;
         }
         catch
@@ -79,88 +71,30 @@ internal sealed class CellCluster : IAsyncDisposable
         }
     }
 
-    /// <summary>Returns a second key in the same hash slot.</summary>
-    public static string GetRelatedKey(string key) => $"{{{key}}}:related";
-
-    public static Task PutAsync(FirecloudClient client, IEnumerable<string> keys) =>
-        client.PutManyAsync(keys.Select(key => KeyValuePair.Create(key, CommandLoad.Value)), CancellationToken.None);
-
-    /// <summary>Returns the average number of cores that each node uses during an action.</summary>
-    public async Task<double[]> MeasureCoresAsync(Func<Task> action)
-    {
-        double[] before = [.. Enumerable.Range(0, _cells.Nodes.Count).Select(node => _cells.Nodes.Node(node).CpuSeconds)];
-        var clock = Stopwatch.StartNew();
-        await action();
-        return [.. before.Select((seconds, node) => (_cells.Nodes.Node(node).CpuSeconds - seconds) / clock.Elapsed.TotalSeconds)];
-    }
+    /// <summary>Returns how often the nodes have logged a failed link or an unreachable peer since the last call.</summary>
+    public int TakeLinkFailures() =>
+        Enumerable
+            .Range(0, _cells.Nodes.Count)
+            .SelectMany(node => _cells.Nodes.Node(node).DrainLog())
+            .Count(line => Array.Exists(LinkFailureTexts, text => line.Contains(text, StringComparison.Ordinal)));
 
     public async ValueTask DisposeAsync()
     {
-        await DisconnectCallersAsync();
-        foreach (var library in _libraries)
-            await library.DisposeAsync();
+        if (_redis is not null)
+            await _redis.DisposeAsync();
         await _cells.DisposeAsync();
     }
 
-    private async Task GrowAsync(int count)
-    {
-        if (count > 1)
-            await AddCellsAsync();
-        string[] keys = [.. Enumerable.Range(0, count * KeysPerCell).Select(i => $"key:{i}")];
-        foreach (var chunk in keys.Concat(keys.Select(GetRelatedKey)).Chunk(1000))
-            await PutAsync(_libraries[0], chunk);
-        // Use the lower of two samples, because the cleanup after a move must not count as idle time.
-        var first = await MeasureCoresAsync(() => Task.Delay(IdleTime));
-        var second = await MeasureCoresAsync(() => Task.Delay(IdleTime));
-        IdleCores = [.. first.Zip(second, Math.Min)];
-        await ConnectCallersAsync(keys, count);
-    }
-
-    private async Task AddCellsAsync()
+    private async Task<ClusterMap> AddCellsAsync()
     {
         await _cells.AddCellsAsync();
         while (true)
         {
             var map = await _cells.UntilMovesFinishedAsync();
             if (ShardBalance.Plan(map, _ => true) is not [var move, ..])
-                return;
+                return map;
             await _cells.StartMoveAsync(move);
             await _cells.UntilExportedAsync(move.Source, map.GetShards(move.Source).Count() - move.Shards.Count);
-        }
-    }
-
-    private async Task ConnectCallersAsync(string[] keys, int count)
-    {
-        var slots = await RespClient.ExecuteOnceAsync(_clusterPorts[0], "CLUSTER", "SLOTS");
-        var keysByPort = keys.ToLookup(key => GetMasterPort(slots, new Key(key).HashSlot));
-        if (keysByPort.Count != count)
-            throw new SetupException($"CLUSTER SLOTS lists {keysByPort.Count} masters instead of {count}: {slots}");
-        foreach (var master in keysByPort)
-        {
-            string[] cellKeys = [.. master];
-            var standalonePort = _standalonePorts[Array.IndexOf(_clusterPorts, master.Key)];
-            for (var i = 0; i < RequestLoad.Callers; i++)
-            {
-                var routed = await RespClient.ConnectAsync(Host, master.Key);
-                var standalone = await RespClient.ConnectAsync(Host, standalonePort);
-                Callers.Add(new CellCaller(routed, cellKeys, standalone, _libraries[i % LibraryClients], keys));
-            }
-        }
-    }
-
-    // Each range consists of its first slot, its last slot and its nodes. The first node is the master: host, port and ID.
-    private static int GetMasterPort(RespReply slots, int slot)
-    {
-        var range = slots.Items.Single(each => each.Items[0].Number <= slot && slot <= each.Items[1].Number);
-        return (int)range.Items[2].Items[1].Number;
-    }
-
-    private async Task DisconnectCallersAsync()
-    {
-        foreach (var caller in Callers)
-        {
-            await caller.Routed.DisposeAsync();
-            await caller.Standalone.DisposeAsync();
         }
     }
 }

@@ -1,5 +1,6 @@
-// Measures how the capacity of a cluster grows with its cells. A single machine cannot show more throughput, so the benchmark
-// measures what limits a cluster on separate machines: the CPU time per request at the busiest node.
+// Measures how the throughput of a cluster grows with its cells. All nodes share the processors of one machine, so each node gets
+// a resource of its own that is exhausted first: a slow network link. The nodes keep their data in memory, because they would
+// also share one disk.
 using System.Globalization;
 using Firecloud.Bench.Runner;
 
@@ -7,49 +8,69 @@ namespace Firecloud.Bench.Cells;
 
 internal static class CellsBench
 {
+    private const double MinGainOfFourCells = 3.4;
+
+    // Beyond these percentages, a run has measured the machine instead of the links.
+    private const double MaxProcessorUse = 90;
+    private const double MinLinkUse = 85;
+
     public static readonly Suite Suite = new(
         "cells",
-        "Compare the capacity of two and three cells with that of one, from the CPU time of the busiest node.",
-        new Plan(Rounds: 3, Seconds: 1, WarmSeconds: 10) { MaxWarmSeconds = 0, InMemory = false },
-        CreateRows
+        "Compare the throughput of two and four cells with that of one, while a slow link limits each node.",
+        new Plan(Rounds: 3, Seconds: 3, WarmSeconds: 10) { MaxWarmSeconds = 0 },
+        _ => CreateRows()
     )
     {
         Publish = Publish,
     };
 
-    private static IEnumerable<Row> CreateRows(Plan plan)
+    private static IEnumerable<Row> CreateRows()
     {
-        var onDisk = plan.InMemory != true;
-        var one = new Contender("1 cell", async _ => await CellCluster.StartAsync(1, onDisk));
-        var two = new Contender("2 cells", async _ => await CellCluster.StartAsync(2, onDisk));
-        var three = new Contender("3 cells", async stores =>
-        {
-            await stores.StopAsync(two);
-            return await CellCluster.StartAsync(3, onDisk);
-        });
+        var one = CreateContender("1 cell", 1, previous: null);
+        var two = CreateContender("2 cells", 2, one);
+        var four = CreateContender("4 cells", 4, two);
         foreach (var load in CellLoad.All)
         {
-            // Each larger cluster alternates with the single cell, so that both see the same machine and the same idle nodes.
-            foreach (var (stage, contender) in new[] { two, three }.Index())
+            Metric[] metrics = [.. new[] { one, two, four }.Select((contender, stage) => CreateMetric(load, contender, stage))];
+            yield return Row.Ratio(load.Id, metrics[1], metrics[0]);
+            yield return Row.Ratio(load.Id, metrics[2], metrics[0], min: MinGainOfFourCells);
+            foreach (var metric in metrics)
             {
-                var baseline = Metric.Create<CellCluster>(load.Id, one, load.MeasureAsync) with { Stage = stage };
-                var metric = Metric.Create<CellCluster>(load.Id, contender, load.MeasureAsync) with { Stage = stage };
-                yield return Row.Ratio(load.Id, metric, baseline, CellLoad.Capacity, min: contender == two ? load.MinGain : null);
-                yield return Row.Check(load.Id, baseline[Sample.Failures]);
+                yield return new Row(load.Id, metric[CellLoad.ProcessorUse]) { Max = MaxProcessorUse };
+                yield return new Row(load.Id, metric[CellLoad.LinkUse]) { Min = MinLinkUse };
+                yield return Row.Check(load.Id, metric[CellLoad.LinkFailures]);
                 yield return Row.Check(load.Id, metric[Sample.Failures]);
             }
         }
     }
 
+    private static Contender CreateContender(string title, int cells, Contender? previous) =>
+        new(title, async stores =>
+        {
+            if (previous is not null)
+                await stores.StopAsync(previous);
+            return await CellCluster.StartAsync(cells);
+        });
+
+    private static Metric CreateMetric(CellLoad load, Contender contender, int stage) =>
+        Metric.Create<CellCluster>(load.Title, contender, load.MeasureAsync) with { Stage = stage };
+
     private static void Publish(Report report)
     {
-        var table = new Table("Client", "Load", "Two cells", "Three cells");
-        foreach (var rows in report.Rows.Where(row => !row.IsCheck).GroupBy(row => row.Id))
+        var table = new Table("Load", "One cell", "Two cells", "Four cells", "Processor use", "Busiest link");
+        foreach (var rows in report.Rows.Where(row => row.Reference is not null).GroupBy(row => row.Id))
         {
-            var load = CellLoad.All.Single(each => each.Id == rows.Key);
-            var gains = rows.Select(row => report.Evaluate(row)?.Median.ToString("0.0", CultureInfo.InvariantCulture));
-            table.Add([load.Client, load.Title, .. gains.Select(gain => gain ?? "invalid")]);
+            var four = rows.Last().Measured.Metric;
+            table.Add([
+                four.Title,
+                report.FormatMedian(rows.First().Reference!),
+                .. rows.Select(row => $"{report.FormatMedian(row.Measured)} ({Format(report.Evaluate(row)?.Median, "0.0")}×)"),
+                $"{Format(report.Summarize(four[CellLoad.ProcessorUse])?.Median, "0")}%",
+                $"{Format(report.Summarize(four[CellLoad.LinkUse])?.Median, "0")}%",
+            ]);
         }
         new PageSection("docs/operations/scale-out.md", "capacity").Write($"{table.ToMarkdown()}\n{report.Conditions}\n");
+
+        static string Format(double? value, string format) => value?.ToString(format, CultureInfo.InvariantCulture) ?? "invalid";
     }
 }
