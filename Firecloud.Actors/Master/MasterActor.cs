@@ -151,8 +151,10 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _changes.OnIngestAck(ack);
                 break;
             case MapUpdate update:
-                if (_authorizer.IsAdmin(_node, Sender, frame))
-                    _changes.OnMapUpdate(update, Sender);
+                if (!_authorizer.IsAdmin(_node, Sender, frame))
+                    break;
+                _status.ObserveMap(update.Sender.Map);
+                _changes.OnMapUpdate(update, Sender);
                 break;
             default:
                 _node.Counters.CountBadFrame();

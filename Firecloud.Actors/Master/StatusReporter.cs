@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
@@ -18,6 +19,9 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
 {
     private const int MaxClients = 100;
 
+    // A cell that gets no response sends its map to another member every second.
+    private const int ForeignMapTimeoutMs = 30_000;
+
     private readonly ActorSystem _system = system;
     private readonly CellHealthLog _cellLog = new(Logging.GetLogger(system, "cells"));
     private readonly TransferMonitor _replicaTransfer = new();
@@ -25,12 +29,28 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
     private readonly long _startedMs = node.Time.MonotonicMs();
     private NodeContext _node = node;
     private MembershipViewChanged? _membershipView;
+    private (string? Fault, long UntilMs) _foreignMap;
 
     /// <summary>Sets the current configuration and its membership view, which is null until one has been computed.</summary>
     public void SetMembership(NodeContext current, MembershipViewChanged? view)
     {
         _node = current;
         _membershipView = view;
+    }
+
+    /// <summary>
+    /// Reports a fault while another cluster sends a map that lists this cell. Members that have lost their stores and have
+    /// started a second cluster have no other evidence of the first one.
+    /// </summary>
+    public void ObserveMap(ClusterMap map)
+    {
+        var own = _node.Configuration.Placement;
+        if (own.IsSuspended || map.IsOfSameCluster(own.Map) || map.FindCell(own.Cell) is not { } listed)
+            return;
+        // The address of a single member may have belonged to a failed node of an unrelated cluster.
+        var members = own.Map.FindCell(own.Cell)!.Members.ToList();
+        if (2 * members.Count(member => listed.Members.Any(member.HasSameAddress)) > members.Count)
+            _foreignMap = (CellComparison.Compare(map, own.Cell, own).Fault, _node.Time.MonotonicMs() + ForeignMapTimeoutMs);
     }
 
     public void LogCellHealth()
@@ -144,7 +164,8 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
         ScaleOutStatus.Create(
             _node.OtherCells,
             [.. (_membershipView?.Usable ?? []).Select(m => _node.Configuration.Members[m])],
-            _node.Configuration.Placement.SuspensionReason,
+            _node.Configuration.Placement.SuspensionReason
+                ?? (_node.Time.MonotonicMs() < _foreignMap.UntilMs ? _foreignMap.Fault : null),
             changes.ExportProgress,
             _node.GetControlPlaneStatus?.Invoke()
         );

@@ -113,7 +113,7 @@ internal static class ClusterChecks
     {
         var clusters = responding.Select(n => n.Status!).GroupBy(s => s.Cluster);
         var members = clusters.SelectMany(cluster => cluster.MaxBy(s => (s.Epoch, s.Revision))!.Members).ToList();
-        if (members.Count == 0 || members.Exists(m => HasAddress(m, node.Node)))
+        if (!responding.Exists(KnowsMembers) || members.Exists(m => HasAddress(m, node.Node)))
             return null;
         return new Finding(
             node.Node,
@@ -121,6 +121,9 @@ internal static class ClusterChecks
             "If the node was replaced or removed, remove it from --node and FIRECLOUD_NODES."
         );
     }
+
+    // A node without a cluster lists the members in its settings, which lack all later membership changes.
+    private static bool KnowsMembers(NodeProbeResult node) => node.Status!.Cluster is not null;
 
     private static Finding DescribeUnresponsiveNode(NodeProbeResult node, List<NodeProbeResult> responding) =>
         GetObservers(node, responding, isReachable: true) is { Length: > 0 } peers
@@ -205,7 +208,7 @@ internal static class ClusterChecks
     {
         var newest = cluster.MaxBy(n => (n.Status!.Epoch, n.Status.Revision, n.Status.Change is not null))!;
         var members = cluster.FindAll(n => newest.Status!.Members.Any(m => HasAddress(m, n.Status!.Address)));
-        foreach (var node in cluster.Except(members))
+        foreach (var node in cluster.Except(members).Where(KnowsMembers))
         {
             yield return new Finding(
                 node.Node,

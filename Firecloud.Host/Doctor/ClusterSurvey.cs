@@ -109,7 +109,7 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
         var newest = cluster?.Select(r => r.Status!).MaxBy(s => (s.Epoch, s.Revision, s.ScaleOut is { HasGrown: true }));
         var members = newest?.Members ?? [];
         var cells = newest?.ScaleOut is null ? null : CellOverview.Create(newest, results);
-        if (cells?.Reference is { ScaleOut.HasGrown: false, SuspensionReason: null })
+        if (cells is { Reference: { ScaleOut.HasGrown: false, SuspensionReason: null }, Cells: [{ Diagnosis: null }] })
             cells = null;
         var listed = cells?.Cells.SelectMany(cell => cell.Status.Members) ?? [];
         var addresses = listed.Concat(members.Select(m => m.Address)).Concat(seeds).Distinct(AddressComparer);

@@ -1,6 +1,7 @@
 using System.Text;
 using Akka.Configuration;
 using Firecloud.Client;
+using Firecloud.Host.Doctor;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
@@ -119,6 +120,24 @@ public sealed class CellLossTests
         await UntilRefusedAsync(cluster, 0, "key", "--only-cell");
         await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.ResumeAlone));
         Assert.Null(await ReadAsync(cluster, 1, "key"));
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Doctor_finds_the_second_cluster_of_an_emptied_cell_0_without_contacting_another_cell()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1], spares: 7);
+        await cluster.AddCellAsync(1);
+        await cluster.CrashAsync(0);
+
+        cluster.StartNode(0, "firecloud.cluster-id = \"\"");
+
+        await cluster.UntilAsync(0, status =>
+        {
+            var survey = ClusterSurvey.FromResults([status.Address], [new(status.Address, status, 0, 0)]);
+            return ClusterChecks
+                .FindFaults(survey.Nodes, survey.Cells)
+                .Any(finding => finding.Problem.Contains("cell 0 run another cluster", StringComparison.Ordinal));
+        });
     }
 
     [Fact, Trait("Category", "Extended")]

@@ -80,6 +80,27 @@ public sealed class CellChecksTests
         Assert.Equal("q:1", Assert.Single(ClusterChecks.FindFaults(survey.Nodes, survey.Cells)).Address);
     }
 
+    [Theory]
+    [InlineData("", "The node is not serving")]
+    [InlineData("z", "The node is not responding.")]
+    public void Doctor_does_not_advise_removing_a_replacement_that_the_settings_of_a_lost_cell_omit(string down, string expected)
+    {
+        var initial = CreateCell(1, "x:1", "y:1", "replaced:1");
+        var nodes = Survey(Healthy, down).Nodes.Select(node => One.Members.Contains(node.Node) ? Wipe(node) : node);
+
+        var survey = ClusterSurvey.FromResults(["b:1"], [.. nodes]);
+
+        var finding = Assert.Single(ClusterChecks.FindFaults(survey.Nodes, survey.Cells), found => found.Address == "z:1");
+        Assert.StartsWith(expected, finding.Problem, StringComparison.Ordinal);
+
+        NodeProbeResult Wipe(NodeProbeResult node)
+        {
+            var cell = node.Node == "z:1" ? One : initial;
+            var status = CreateStatus(new ScaleOutStatus(1, [cell], "running", null, null), cell, node.Node);
+            return node.Status is null ? node : node with { Status = status with { Cluster = null, Serving = false } };
+        }
+    }
+
     [Fact]
     public void Adding_a_cell_completes_only_when_it_has_its_share_of_the_shards()
     {
