@@ -7,12 +7,13 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Runtime;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Control;
 
 /// <summary>
-/// Runs the control plane's actor system on a member or spare node, and restarts that system when Akka.Cluster downs it. This
-/// type is thread-safe.
+/// Runs the control plane's actor system on a member or spare node, and restarts that system when Akka.Cluster downs it or
+/// runs no singleton. This type is thread-safe.
 /// </summary>
 internal sealed class ControlPlane
 {
@@ -21,6 +22,7 @@ internal sealed class ControlPlane
     private const int FirstCleanupDelay = 10;
     private const int JoinTimeout = 20;
     private const int RetryDelay = 5;
+    private const int SingletonTimeout = 30; // Twice the time in which Akka.Cluster moves it from an unreachable node.
     private const int SplitConfirmations = 3;
 
     private const int OtherContacts = 4;
@@ -39,6 +41,7 @@ internal sealed class ControlPlane
     private readonly Task _running;
     private volatile ControlPlaneStatus? _status;
     private volatile string? _decision;
+    private volatile Task _singleton = Task.CompletedTask;
     private int _backoff = 1;
 
     /// <summary>Starts the control plane in the background.</summary>
@@ -151,7 +154,7 @@ internal sealed class ControlPlane
     }
 
     private Task RunSingletonAsync(CancellationToken cancellationToken) =>
-        Task.WhenAll(RunBalancerAsync(cancellationToken), ScheduleCleanupAsync(cancellationToken));
+        _singleton = Task.WhenAll(RunBalancerAsync(cancellationToken), ScheduleCleanupAsync(cancellationToken));
 
     // Asks the cells to delete their idle transaction commit slots, one cell at a time so that the cleanups do not compete. No
     // response is awaited, so a failed cell does not delay the others.
@@ -174,8 +177,8 @@ internal sealed class ControlPlane
             cancellationToken
         );
 
-    // Returns the control address of a node that has joined, or the system's own address if this node must bootstrap the Akka
-    // cluster.
+    // Returns the control address of a node whose Akka cluster runs the singleton, or the system's own address if this node must
+    // bootstrap the Akka cluster.
     private async Task<string> FindContactAsync(ControlSystem system, CancellationToken cancellationToken)
     {
         for (var round = 0; ; round++)
@@ -185,11 +188,15 @@ internal sealed class ControlPlane
             var statuses = await _queries
                 .GetStatusesAsync(map, map.Cells[0].Members.Concat(others), cancellationToken)
                 .ConfigureAwait(false);
-            if (
-                statuses.Select(status => status.ScaleOut!.ControlPlane).FirstOrDefault(other => other is { Joined: true }) is
-                { } joined
-            )
-                return joined.Address;
+            var joined = statuses
+                .Select(status => status.ScaleOut!.ControlPlane)
+                .Where(other => other is { Joined: true })
+                .ToList();
+            if (joined.Find(other => other!.BalancerNode is not null) is { } contact)
+                return contact.Address;
+            // An Akka cluster without a singleton soon either starts one or dissolves, unless new nodes keep it alive.
+            if (joined.Count > 0)
+                round = -1;
             // Only a member of cell 0 that reaches a quorum may bootstrap the Akka cluster, so an isolated node never does.
             // Members with a higher index wait longer before they do so.
             var rank = Array.FindIndex(statuses, status =>
@@ -212,11 +219,17 @@ internal sealed class ControlPlane
         }
         _backoff = 1;
         _log.Info("F260 This node has joined the control plane at {Address}.", system.Address);
+        var singletonSeenMs = TimeProvider.System.MonotonicMs();
         for (var splitRounds = 0; system.IsJoined; await Task.Delay(Interval, cancellationToken).ConfigureAwait(false))
         {
-            splitRounds = await IsSplitAsync(system, Publish(system), cancellationToken).ConfigureAwait(false)
-                ? splitRounds + 1
-                : 0;
+            var status = Publish(system);
+            var nowMs = TimeProvider.System.MonotonicMs();
+            // Akka.Cluster does not resolve every failure. For example, it never replaces a singleton that has stopped.
+            if (status.BalancerNode is not null)
+                singletonSeenMs = nowMs;
+            else if (nowMs - singletonSeenMs > SingletonTimeout * Interval.TotalMilliseconds)
+                return "no reachable node runs the balancer";
+            splitRounds = await IsSplitAsync(system, status, cancellationToken).ConfigureAwait(false) ? splitRounds + 1 : 0;
             if (splitRounds == SplitConfirmations)
                 return "a member of cell 0 belongs to a separately bootstrapped control plane";
         }
@@ -247,8 +260,10 @@ internal sealed class ControlPlane
             .LiveCells.SelectMany(cell => cell.Members)
             .Select(member => $"{member}")
             .ToHashSet(StringComparer.Ordinal);
+        var isSingletonMissing = status.BalancerNode == $"{_settings.Address}" && _singleton.IsCompleted;
         return _status = status with
         {
+            BalancerNode = isSingletonMissing ? null : status.BalancerNode,
             Nodes = [.. status.Nodes.Select(node => node with { Spare = node.Spare && !members.Contains(node.Address) })],
         };
     }

@@ -96,7 +96,8 @@ internal sealed class ControlSystem
         var candidates = Array.FindAll(members, member => member.Status == MemberStatus.Up && member.HasRole(MemberRole));
         var oldest =
             candidates.Length == 0 ? null : candidates.Aggregate((left, right) => left.IsOlderThan(right) ? left : right);
-        return new ControlPlaneStatus(Address, IsJoined, [.. nodes], oldest is null ? null : FindRole(oldest, AddressRole), null);
+        var balancer = oldest is null || unreachable.Contains(oldest) ? null : FindRole(oldest, AddressRole);
+        return new ControlPlaneStatus(Address, IsJoined, [.. nodes], balancer, null);
     }
 
     /// <summary>Terminates the actor system.</summary>

@@ -1,5 +1,6 @@
 using System.Net;
 using System.Text;
+using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Actors.Control;
 using Firecloud.Actors.Settings;
@@ -12,7 +13,10 @@ using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
+using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Xunit;
+using AkkaCluster = Akka.Cluster.Cluster;
 
 namespace Firecloud.Tests.Cells;
 
@@ -249,6 +253,83 @@ public sealed class ControlPlaneTests
 
         await UntilAsync(cluster, 1, control => control is { Joined: true, Nodes.Count: 2 });
     }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Control_plane_returns_when_its_only_Up_member_dies_while_a_node_is_joining()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(votes: [2, 1], settings: TestSpares.Settings);
+        var created = new TaskCompletionSource<ActorSystem>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var joined = new TaskCompletionSource();
+        cluster.Node(0).StartControlPlane(system => (created.TrySetResult(system) ? joined.Task : Task.CompletedTask).Wait());
+        var joining = await created.Task;
+        using var bootstrapper = StartPassiveSystem(joining, "");
+        // A node learns that it is suspected only from a third node, which must not suspect it.
+        using var witness = StartPassiveSystem(joining, "akka.cluster.failure-detector.acceptable-heartbeat-pause = 1 h");
+        try
+        {
+            // A joining node that the failed member had suspected never becomes WeaklyUp, which delays its downing decision.
+            joining.Stop(await joining.ActorSelection("/system/cluster/heartbeatReceiver").ResolveOne(Polling.Timeout));
+            foreach (var system in new[] { bootstrapper, witness, joining })
+            {
+                var member = AkkaCluster.Get(system);
+                member.Join(AkkaCluster.Get(bootstrapper).SelfAddress);
+                await Polling.UntilAsync(() => member.State.Members.Contains(member.SelfMember), "the system has joined");
+            }
+            var (relay, self) = (AkkaCluster.Get(witness), AkkaCluster.Get(joining).SelfMember);
+            await Polling.UntilAsync(
+                () => relay.State is var state && state.Unreachable.Contains(self) && state.SeenBy.Contains(self.Address),
+                "the joining node knows that it is suspected"
+            );
+            await Task.WhenAll(UdpTransport.Manage(bootstrapper, new Crash()), UdpTransport.Manage(witness, new Crash()));
+        }
+        finally
+        {
+            joined.SetResult();
+        }
+        await UntilAsync(cluster, 0, control => HasReturned(control) || control.Nodes.Any(node => !node.Reachable));
+
+        cluster.Node(1).StartControlPlane();
+
+        await UntilAsync(cluster, 0, control =>
+        {
+            Assert.False(control.Nodes.Count > 2, "Node 1 has joined the Akka cluster of the failed member.");
+            return HasReturned(control) && control.Nodes.Count == 2;
+        });
+
+        bool HasReturned(ControlPlaneStatus control) =>
+            control.BalancerNode == cluster.GetEndpoint(0) || control.BalancerNode == cluster.GetEndpoint(1);
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Control_plane_restarts_when_the_oldest_member_does_not_run_the_singleton()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1], settings: TestSpares.Settings);
+        var created = new TaskCompletionSource<ActorSystem>(TaskCreationOptions.RunContinuationsAsynchronously);
+        cluster.Node(0).StartControlPlane(system => created.TrySetResult(system));
+        await UntilAsync(cluster, 0, control => control.BalancerNode is not null);
+        var first = await created.Task;
+
+        first.ActorSelection("/user/singleton").Tell(PoisonPill.Instance);
+
+        await first.WhenTerminated.WaitAsync(Polling.Timeout);
+        await UntilAsync(cluster, 0, control => control.BalancerNode is not null);
+    }
+
+    // Starts a control system that neither promotes nor downs other nodes.
+    private static ActorSystem StartPassiveSystem(ActorSystem template, string settings) =>
+        AkkaOverUdp.CreateSystem(
+            template.Name,
+            ConfigurationFactory
+                .ParseString(
+                    $"""
+                    akka.cluster.roles = [member, "address=failed:1"]
+                    akka.cluster.leader-actions-interval = 1 h
+                    akka.cluster.split-brain-resolver.stable-after = 1 h
+                    {settings}
+                    """
+                )
+                .WithFallback(template.Settings.Config)
+        );
 
     private static Task UntilAsync(InProcessCluster cluster, int node, Func<ControlPlaneStatus, bool> condition) =>
         cluster.UntilAsync(node, status => status.ScaleOut?.ControlPlane is { } control && condition(control));
