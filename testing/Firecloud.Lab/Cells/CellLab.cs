@@ -10,10 +10,9 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Cells;
 
-/// <summary>Runs trials on twelve nodes under load, and checks the results of all clients afterwards.</summary>
+/// <summary>Runs trials on a cluster under load, and checks the results of all clients afterwards.</summary>
 internal sealed class CellLab
 {
-    private const int Nodes = 12;
     private const int LockHolders = 2;
     private const int Accounts = 32;
     private const long SlowOperationUs = 300_000;
@@ -21,7 +20,7 @@ internal sealed class CellLab
     private static readonly TimeSpan OperationTimeout = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan WarmUp = TimeSpan.FromSeconds(10);
 
-    // Keep the load light, because twelve nodes nearly saturate two cores, and CPU contention inflates the measured downtime.
+    // Keep the load light, because the nodes nearly saturate two cores, and CPU contention inflates the measured downtime.
     private static readonly TimeSpan OperationInterval = TimeSpan.FromMilliseconds(100);
 
     private readonly LabNetwork _network;
@@ -37,14 +36,17 @@ internal sealed class CellLab
 
     public ProcessCells Cells { get; }
 
+    /// <summary>Gets the workloads that a scenario can add to the load.</summary>
+    public required RedisWorkloads Redis { get; init; }
+
     /// <summary>Starts a cluster, runs the trials of a scenario on it and adds the results to a report.</summary>
     /// <exception cref="TimeoutException">The cluster did not reach a state that the scenario expects.</exception>
     /// <exception cref="SetupException">A process exited unexpectedly.</exception>
     public static async Task RunAsync(CellScenario scenario, LabArguments arguments, CellReport report, CancellationToken stop)
     {
         var logPrefix = Path.Combine(Directory.CreateDirectory(Path.Combine(arguments.Out, "logs")).FullName, scenario.Name);
-        await using var network = await LabNetwork.CreateAsync(Nodes);
-        var options = FirecloudStore.CreateOptions(network, Nodes, arguments.Settings);
+        await using var network = await LabNetwork.CreateAsync(scenario.Nodes);
+        var options = FirecloudStore.CreateOptions(network, scenario.Nodes, arguments.Settings);
         await using var cells = new ProcessCells(
             options with
             {
@@ -55,7 +57,7 @@ internal sealed class CellLab
         {
             Stop = stop,
         };
-        for (var node = 0; node < Nodes; node++)
+        for (var node = 0; node < scenario.Nodes; node++)
             File.Delete($"{logPrefix}-{node}.log");
         try
         {
@@ -65,7 +67,7 @@ internal sealed class CellLab
         }
         finally
         {
-            for (var node = 0; node < Nodes; node++)
+            for (var node = 0; node < scenario.Nodes; node++)
                 SaveLog(cells, logPrefix, node);
         }
     }
@@ -153,7 +155,7 @@ internal sealed class CellLab
         await Task.Delay(WarmUp, cells.Stop);
         load.MarkScenarioStart();
         using var disk = new DiskProbe(network.Slot.WorkDirectory, () => load.NowUs);
-        var lab = new CellLab(network, cells, load, clients.Length, logPrefix);
+        var lab = new CellLab(network, cells, load, clients.Length, logPrefix) { Redis = new(network, seed, OperationTimeout) };
         try
         {
             await scenario.RunAsync(lab);
@@ -184,10 +186,11 @@ internal sealed class CellLab
         [
             .. lockViolations,
             .. bankCheck.Problems,
+            .. lab.Redis.Violations,
             .. lost.Take(1).Select(first => $"{lost.Count} acknowledged writes cannot be read; the first one: {first}"),
             .. check.IsOk ? (string[])[] : [$"not linearizable ({check.Verdict}): {check}"],
             .. Enumerable
-                .Range(0, Nodes)
+                .Range(0, scenario.Nodes)
                 .Except([.. cells.Nodes.RunningNodes, .. lab._retired])
                 .Select(node => $"node {node} exited unexpectedly"),
         ];
@@ -205,7 +208,7 @@ internal sealed class CellLab
 
     private Task CutAsync(IReadOnlyList<(int From, int To)> links) =>
         _network.ApplyAsync(
-            FaultState.Healthy(Nodes).With(new Fault(FaultKind.Cut, "cut") { Arcs = links }),
-            [.. Enumerable.Range(0, Nodes)]
+            FaultState.Healthy(Cells.Nodes.Count).With(new Fault(FaultKind.Cut, "cut") { Arcs = links }),
+            [.. Enumerable.Range(0, Cells.Nodes.Count)]
         );
 }

@@ -23,8 +23,9 @@ internal sealed record Outage(IReadOnlyList<int> Killed, IReadOnlyList<int> Unav
     public IReadOnlyList<(int From, int To)> Cut { get; init; } = [];
 
     /// <summary>Returns true if the client's operations are allowed to fail during the outage.</summary>
-    public bool Affects(CellClient client) =>
-        UnavailableGroups.Contains(client.Group) || (client.Node is { } node && Killed.Contains(node));
+    public bool Affects(CellClient client) => UnavailableGroups.Contains(client.Group) || KillsNodeOf(client);
+
+    public bool KillsNodeOf(CellClient client) => client.Node is { } node && Killed.Contains(node);
 }
 
 /// <summary>One change of the cluster together with its faults. It ends when every client is served again.</summary>
@@ -41,7 +42,7 @@ internal sealed class CellReport
 
     private readonly List<string[]> _rows =
     [
-        ["trial", "duration", "longest gap", "unexpected errors", "recovery time", "slowest sync"],
+        ["trial", "duration", "longest gap", "unexpected errors", "recovery time", "longest pause", "slowest sync"],
     ];
 
     /// <summary>Gets the violations of correctness, and the scenarios that could not be completed.</summary>
@@ -54,7 +55,7 @@ internal sealed class CellReport
 
     /// <summary>
     /// Adds a trial's results: the recovery time of clients that the outage affects, and any downtime or errors of the other
-    /// clients.
+    /// clients. The longest pause covers both, except for the clients of killed nodes.
     /// </summary>
     /// <param name="trial">The trial.</param>
     /// <param name="clients">The clients, ordered by client index.</param>
@@ -65,11 +66,17 @@ internal sealed class CellReport
         var (from, to) = trial.Time;
         var byClient = samples.Where(s => s.ReturnUs >= from && s.ReturnUs < to).ToLookup(s => s.Client);
         List<(double Ms, string Client)?> gaps = [],
-            recoveries = [];
+            recoveries = [],
+            pauses = [];
         var errors = new List<Sample>();
         foreach (var (index, client) in clients.Index())
         {
             long[] done = [.. byClient[index].Where(s => s.IsDone).Select(s => s.ReturnUs)];
+            // Measure downtime from the client's last success, even if that success preceded this trial.
+            var previous = samples.LastOrDefault(s => s.Client == index && s.IsDone && s.ReturnUs < from)?.ReturnUs ?? from;
+            var gapMs = GapAnalyzer.Between(done, previous, to).Max(gap => gap.Length) / 1000.0;
+            if (!trial.Outage.KillsNodeOf(client))
+                pauses.Add((gapMs, client.Name));
             if (trial.Outage.Affects(client))
             {
                 recoveries.Add(
@@ -77,9 +84,6 @@ internal sealed class CellReport
                 );
                 continue;
             }
-            // Measure downtime from the client's last success, even if that success preceded this trial.
-            var previous = samples.LastOrDefault(s => s.Client == index && s.IsDone && s.ReturnUs < from)?.ReturnUs ?? from;
-            var gapMs = GapAnalyzer.Between(done, previous, to).Max(gap => gap.Length) / 1000.0;
             gaps.Add((gapMs, client.Name));
             errors.AddRange(byClient[index].Where(s => !s.IsDone));
             if (gapMs > MaxGapMs)
@@ -95,6 +99,7 @@ internal sealed class CellReport
             LabTables.FormatWorst(gaps.Max()),
             errors.Count == 0 ? "none" : $"{errors.Count}",
             LabTables.FormatWorst(recoveries.Max()),
+            LabTables.FormatWorst(pauses.Max()),
             LabTables.Ms(syncs.Where(trial.Time.Contains).DefaultIfEmpty().Max(sync => sync.Length) / 1000.0),
         ]);
     }

@@ -13,6 +13,7 @@ namespace Firecloud.Lab.Cells;
 
 /// <summary>A sequence of trials on one cluster.</summary>
 /// <param name="Name">The prefix of the scenario's log files and messages.</param>
+/// <param name="Nodes">The number of nodes.</param>
 /// <param name="Cells">The number of initial cells. The other nodes are spares.</param>
 /// <param name="Settings">Additional HOCON for all nodes.</param>
 /// <param name="RedisNodes">For each shard group, the node to which its Redis client connects.</param>
@@ -20,6 +21,7 @@ namespace Firecloud.Lab.Cells;
 /// <param name="RunAsync">The trials.</param>
 internal sealed record CellScenario(
     string Name,
+    int Nodes,
     int Cells,
     string Settings,
     IReadOnlyList<int> RedisNodes,
@@ -31,12 +33,13 @@ internal sealed record CellScenario(
 internal static class CellScenarios
 {
     private const int CellCount = 3;
+    private const int MaxGrownCells = 4;
     private const string Growth = "growth";
 
     // These settings shorten only the delays between shard move steps. Timeouts that affect availability keep their defaults.
     private const string FastMoves = "firecloud.advanced.coordinator.tombstone-purge-delay = 500 ms";
     private const string FastBalancer =
-        FastMoves + "\nfirecloud { advanced.control.move-interval = 1 s, control.replace-after = 10 s }";
+        FastMoves + "\nfirecloud { advanced.control.move-interval = 1 s, control.replace-after = 30 s }";
     private const string NoBalancer = FastMoves + "\nfirecloud.advanced.control.enabled = off";
 
     // An outage of a cell lasts longer than the three seconds after which a gateway gives up on the cell.
@@ -55,7 +58,7 @@ internal static class CellScenarios
         ("source", "All nodes of the source are killed", (s, _) => new(TestCells.GetNodes(s), [s, ShardGroups.Moving])),
         ("target", "All nodes of the target are killed", (_, t) => new(TestCells.GetNodes(t), [t, ShardGroups.Moving])),
         ("partition", "All links between the source and the target fail", (s, t) =>
-            new([], [ShardGroups.Moving]) { Cut = [.. GetLinks(s, t), .. GetLinks(t, s)] }
+            new([], [ShardGroups.Moving]) { Cut = GetLinks(TestCells.GetNodes(s), TestCells.GetNodes(t)) }
         ),
     ];
 
@@ -63,10 +66,7 @@ internal static class CellScenarios
     public static IReadOnlyList<(string Name, string Description)> Descriptions { get; } =
     [
         .. Faults.Select(fault => (fault.Name, $"{fault.Description} at each step of a move")),
-        (
-            Growth,
-            "The cluster grows to three cells and shrinks to one, the balancer is killed, and a spare replaces a dead member"
-        ),
+        (Growth, "The cluster grows to four cells and shrinks to one under kills and partitions, and a spare replaces a member"),
     ];
 
     /// <summary>Returns the scenarios that contain the named trials, or all trials if the list is empty.</summary>
@@ -80,11 +80,21 @@ internal static class CellScenarios
         List<CellScenario> scenarios = [];
         if (names.Any(name => name != Growth))
             scenarios.Add(
-                new("moves", CellCount, NoBalancer, [3, 7, 11, 2], DistributeAsync, lab => InterruptMovesAsync(lab, names))
+                new("moves", CellCount * CellSize, CellCount, NoBalancer, [3, 7, 11, 2], DistributeAsync, lab =>
+                    InterruptMovesAsync(lab, names)
+                )
             );
         if (names.Contains(Growth))
             scenarios.Add(
-                new(Growth, 1, FastBalancer, [0, 1, 2, 3], cells => cells.UntilSparesAsync(2 * CellSize), GrowAndShrinkAsync)
+                new(
+                    Growth,
+                    MaxGrownCells * CellSize,
+                    1,
+                    FastBalancer,
+                    [0, 1, 2, 3],
+                    cells => cells.UntilSparesAsync((MaxGrownCells - 1) * CellSize),
+                    lab => lab.Redis.RunAsync(() => GrowAndShrinkAsync(lab))
+                )
             );
         return scenarios;
     }
@@ -116,8 +126,8 @@ internal static class CellScenarios
         return report;
     }
 
-    private static IEnumerable<(int, int)> GetLinks(int from, int to) =>
-        TestCells.GetNodes(from).SelectMany(_ => TestCells.GetNodes(to), (sender, receiver) => (sender, receiver));
+    private static (int, int)[] GetLinks(int[] left, int[] right) =>
+        [.. left.SelectMany(a => right.SelectMany(b => new[] { (a, b), (b, a) }))];
 
     private static async Task DistributeAsync(ProcessCells cells)
     {
@@ -144,14 +154,8 @@ internal static class CellScenarios
                 {
                     await lab.Cells.StartMoveAsync(move);
                     await InjectAtAsync(lab, step, move.Source * CellSize, remainingShards, outage);
-                    // If both cells keep their quorums, the move must finish without the killed nodes.
-                    await (
-                        outage.UnavailableGroups.Count > 0 ? Task.Delay(OutageDuration, lab.Cells.Stop) : UntilFinishedAsync()
-                    );
-                    await lab.HealAsync();
-                    await UntilFinishedAsync();
-
-                    Task UntilFinishedAsync() => lab.Cells.UntilExportedAsync(move.Source, remainingShards);
+                    await HealAsync(lab, outage, move.Source, remainingShards);
+                    await lab.Cells.UntilExportedAsync(move.Source, remainingShards);
                 });
             }
         }
@@ -169,18 +173,47 @@ internal static class CellScenarios
         await lab.InjectAsync(outage, $", {step.Name} ({(copied is { } fraction ? $"{100 * fraction:0}% copied" : "released")})");
     }
 
+    // If both cells keep their quorums and their links, the move must finish without the killed nodes.
+    private static async Task HealAsync(CellLab lab, Outage outage, int source, int remainingShards)
+    {
+        if (outage.UnavailableGroups.Count > 0)
+            await Task.Delay(OutageDuration, lab.Cells.Stop);
+        else
+            await lab.Cells.UntilExportedAsync(source, remainingShards);
+        await lab.HealAsync();
+    }
+
     private static async Task GrowAndShrinkAsync(CellLab lab)
     {
         await lab.Cells.DeclareClusterIdAsync();
-        await lab.RunTrialAsync("add cell 1, kill the balancer", () => ResizeAsync(lab, 2, Steps[0], "add"));
-        await lab.RunTrialAsync("add cell 2, kill the balancer", () => ResizeAsync(lab, 3, Steps[1], "add"));
-        await lab.RunTrialAsync("remove cell 2, kill the balancer", () => ResizeAsync(lab, 2, Steps[2], "remove", "2"));
+        var (seal, copy, release) = (Steps[0], Steps[1], Steps[2]);
+        await lab.RunTrialAsync("add cell 1, kill the balancer", () => ResizeAsync(lab, 2, seal, KillBalancer, "add"));
+        await lab.RunTrialAsync("add cell 2, partition", () => ResizeAsync(lab, 3, seal, Partition, "add"));
+        await lab.RunTrialAsync("add cell 3, kill the balancer", () => ResizeAsync(lab, 4, copy, KillBalancer, "add"));
+        await lab.RunTrialAsync("remove cell 3, kill both masters", () => ResizeAsync(lab, 3, seal, KillMasters, "remove", "3"));
+        await lab.RunTrialAsync("remove cell 2, kill the balancer", () =>
+            ResizeAsync(lab, 2, release, KillBalancer, "remove", "2")
+        );
         await lab.RunTrialAsync("replace the dead master of cell 1", () => ReplaceAsync(lab));
-        await lab.RunTrialAsync("remove cell 1", () => ResizeAsync(lab, 1, null, "remove", "1"));
+        await lab.RunTrialAsync("remove cell 1, partition", () => ResizeAsync(lab, 1, seal, Partition, "remove", "1"));
+
+        static Outage KillBalancer(MoveNodes move) => new([move.Balancer], []);
+
+        static Outage KillMasters(MoveNodes move) => new([move.Source[0], move.Target[0]], []);
+
+        // The balancer ignores the groups of shards, so each group has keys in both cells.
+        static Outage Partition(MoveNodes move) =>
+            new([], [0, 1, 2, ShardGroups.Moving]) { Cut = GetLinks(move.Source, move.Target) };
     }
 
-    // Runs a 'firecloud cell' command, and kills the balancer's node at a step of the first move that the balancer starts.
-    private static async Task ResizeAsync(CellLab lab, int count, (string, double)? step, params string[] arguments)
+    // Runs a 'firecloud cell' command, and injects an outage at a step of the first move that the balancer starts.
+    private static async Task ResizeAsync(
+        CellLab lab,
+        int count,
+        (string, double) step,
+        Func<MoveNodes, Outage> createOutage,
+        params string[] arguments
+    )
     {
         var cells = lab.Cells;
         var control = await cells.UntilSparesAsync(arguments[0] == "add" ? CellSize : 0);
@@ -190,27 +223,19 @@ internal static class CellScenarios
         var info = Command.Host(["cell", .. arguments, "--secret-file", secretFile]);
         info.Environment["FIRECLOUD_NODES"] = string.Join(' ', cells.Seeds);
         await using var command = ServerProcess.Start(info);
-        if (step is not null)
+        var status = await cells.UntilAsync(
+            0,
+            "knows of a move",
+            s => HasFailed() || FindSource(s) is not null,
+            SealPollInterval
+        );
+        if (FindSource(status) is { } source)
         {
-            var status = await cells.UntilAsync(
-                0,
-                "knows of a move",
-                s => HasFailed() || FindSource(s) is not null,
-                SealPollInterval
-            );
-            if (FindSource(status) is { } source)
-            {
-                var master = source.Members.Zip(source.Votes).MaxBy(member => member.Second).First;
-                await InjectAtAsync(
-                    lab,
-                    step.Value,
-                    cells.IndexOf(master),
-                    source.Shards,
-                    new Outage([cells.IndexOf(control.BalancerNode!)], [])
-                );
-                await cells.UntilExportedAsync(source.Id, source.Shards);
-                await lab.HealAsync();
-            }
+            var target = status.ScaleOut!.Cells.First(cell => cell.Importing > 0);
+            var move = new MoveNodes(GetNodes(source), GetNodes(target), cells.IndexOf(control.BalancerNode!));
+            var outage = createOutage(move);
+            await InjectAtAsync(lab, step, move.Source[0], source.Shards, outage);
+            await HealAsync(lab, outage, source.Id, source.Shards);
         }
         await cells.UntilAsync(() => $"The command did not finish: {command.Log}", () => Task.FromResult(!command.IsRunning));
         if (HasFailed())
@@ -222,6 +247,14 @@ internal static class CellScenarios
         );
 
         bool HasFailed() => command.Exited is { IsCompletedSuccessfully: true, Result.ExitCode: not 0 };
+
+        int[] GetNodes(CellStatus cell) =>
+            [
+                .. cell
+                    .Members.Zip(cell.Votes)
+                    .OrderByDescending(member => member.Second)
+                    .Select(member => cells.IndexOf(member.First)),
+            ];
 
         static CellStatus? FindSource(NodeStatus status) => status.ScaleOut?.Cells.FirstOrDefault(cell => cell.Exporting > 0);
     }
@@ -238,4 +271,7 @@ internal static class CellScenarios
         await cells.UntilHealthyAsync();
         lab.Retire(dead);
     }
+
+    // The nodes that take part in a move. The master of each cell comes first.
+    private sealed record MoveNodes(int[] Source, int[] Target, int Balancer);
 }

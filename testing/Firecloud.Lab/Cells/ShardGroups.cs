@@ -23,8 +23,13 @@ internal static class ShardGroups
     public static int[] GetShards(int group) => [.. Enumerable.Range(0, Shards).Where(shard => GetGroup(shard) == group)];
 
     /// <summary>Returns a key of the given group. The result is the same for the same arguments.</summary>
-    public static string GetKey(int group, string name) =>
-        Enumerable.Range(0, int.MaxValue).Select(i => $"{name}.{i}").First(key => GetGroup(new Key(key).Shard(Shards)) == group);
+    public static string GetKey(int group, string name) => FindKey(name, shard => GetGroup(shard) == group);
+
+    /// <summary>Returns a key of the shard that the balancer moves first from any cell.</summary>
+    public static string GetKeyOfLastShard(string name) => FindKey(name, shard => shard == Shards - 1);
+
+    private static string FindKey(string name, Predicate<int> isShard) =>
+        Enumerable.Range(0, int.MaxValue).Select(i => $"{name}.{i}").First(key => isShard(new Key(key).Shard(Shards)));
 
     private static int GetGroup(int shard) =>
         shard == PinnedShard ? 0

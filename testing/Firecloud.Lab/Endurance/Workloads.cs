@@ -1,5 +1,4 @@
 using System.Diagnostics;
-using System.Globalization;
 using System.Security.Cryptography;
 using System.Text;
 using Firecloud.Client;
@@ -32,7 +31,6 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     private const int SessionsPerClient = 64;
     private const int StreamProducers = 2;
     private const string AccountPrefix = Prefix + "account/";
-    private const string JobList = Prefix + "jobs";
 
     // There is one Redis client for each member. The clients with higher indexes use the .NET client.
     private const int Clients = Members + 2;
@@ -43,7 +41,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
 
     private readonly Random _seeds = new(seed);
     private readonly DataSetChecker _data = new(keys);
-    private readonly QueueChecker _queue = new();
+    private readonly ListWorkload _queue = new(Prefix + "jobs");
     private readonly LockChecker _lock = new();
     private readonly BankChecker _bank = new(Accounts) { OnViolation = load.Log.Check };
     private readonly FirecloudClient _bulk = load.Client.WithTimeout(TimeSpan.FromMinutes(1));
@@ -108,7 +106,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     {
         var entries = _bulk.EntriesAsync(KeyRange.Prefix(DataSetChecker.Prefix));
         Check(Data, await _data.CheckScanAsync(entries.Select(entry => (entry.Key.Text, entry.Value.Text))), count: 0);
-        Check(Jobs, _queue.CheckDelivered(DateTime.UtcNow), count: 0);
+        Check(Jobs, _queue.Checker.CheckDelivered(DateTime.UtcNow), count: 0);
         Check(Streams, Events.Checker.Jobs.CheckDelivered(DateTime.UtcNow), count: 0);
         await LabBank.CheckFinalStateAsync(_bulk, _bank, AccountKeys, [.. Enumerable.Range(0, Clients).Select(GetCounter)]);
         foreach (var name in _checked.Where(c => c.Value == 0).Select(c => c.Key).Concat(_bank.KindsWithoutSuccess))
@@ -122,14 +120,6 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     }
 
     private static string GetCounter(int client) => $"{Prefix}counter/{client}";
-
-    // The minimum duration covers the jobs whose producers are still waiting for a response when the load ends.
-    private static async Task DrainAsync(QueueChecker queue, Func<Task> work)
-    {
-        var clock = Stopwatch.StartNew();
-        while (clock.Elapsed < TimeSpan.FromSeconds(2) || (queue.Waiting > 0 && clock.Elapsed < Window))
-            await work();
-    }
 
     private Task<bool[]> Start(string name, int clients, double percent, Func<int, TimeSpan, Random, Task> run) =>
         Task.WhenAll(
@@ -293,40 +283,20 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
         await using var client = load.CreateClient(Jobs, node);
         await load.RepeatAsync(Jobs, interval, async () =>
         {
-            var job = _queue.BeginPush();
-            var (outcome, _) = await client.ExecuteAsync("LPUSH", JobList, $"{job, 500}");
-            Check(
-                Jobs,
-                _queue.EndPush(job, outcome, DateTime.UtcNow) ?? _queue.CheckDelivered(DateTime.UtcNow - MaxDelay),
-                count: 0
-            );
+            var violation = await _queue.PushAsync(client.ExecuteAsync);
+            Check(Jobs, violation ?? _queue.Checker.CheckDelivered(DateTime.UtcNow - MaxDelay), count: 0);
         });
     }
 
-    // A worker moves a job to its own list and removes it from there, so the job survives a lost response.
     private async Task RunJobsAsync(int node, TimeSpan interval)
     {
         await using var client = load.CreateClient(Jobs, node);
-        var (list, delivered, clock) = ($"{JobList}/{node}", new HashSet<string>(), Stopwatch.StartNew());
+        var work = _queue.CreateWorker(client.ExecuteAsync, node, violation => Check(Jobs, violation));
+        var clock = Stopwatch.StartNew();
         // The workers pause for part of each minute, so that the queue is sometimes long and sometimes empty. A paused
         // worker disconnects, because it would otherwise notice a restart of its node only after the fault has ended.
-        await load.RepeatAsync(Jobs, interval, () => clock.Elapsed.Seconds < 15 ? client.DisposeAsync().AsTask() : WorkAsync());
-        await DrainAsync(_queue, WorkAsync);
-
-        async Task WorkAsync()
-        {
-            await client.ExecuteAsync("BLMOVE", JobList, list, "RIGHT", "LEFT", "1");
-            if (await client.ExecuteAsync("LRANGE", list, "0", "-1") is not (_, { } jobs))
-                return;
-            delivered.IntersectWith(jobs.Items.Select(item => item.Text));
-            foreach (var job in jobs.Items.Select(item => item.Text))
-            {
-                if (delivered.Add(job))
-                    Check(Jobs, _queue.Deliver(long.Parse(job, CultureInfo.InvariantCulture)));
-                if (await client.ExecuteAsync("LREM", list, "1", job) is (Outcome.Done, _))
-                    delivered.Remove(job);
-            }
-        }
+        await load.RepeatAsync(Jobs, interval, () => clock.Elapsed.Seconds < 15 ? client.DisposeAsync().AsTask() : work());
+        await ListWorkload.DrainAsync(_queue.Checker, work);
     }
 
     private async Task ProduceEventsAsync(int node, TimeSpan interval)
@@ -344,7 +314,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     {
         await using var client = load.CreateClient(Streams, node);
         await load.RepeatAsync(Streams, interval, ConsumeAsync);
-        await DrainAsync(Events.Checker.Jobs, ConsumeAsync);
+        await ListWorkload.DrainAsync(Events.Checker.Jobs, ConsumeAsync);
 
         Task ConsumeAsync() => Events.ConsumeAsync(client.ExecuteAsync, $"consumer-{node}");
     }

@@ -50,6 +50,12 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
     private int _donePipelines;
     private int _pipelinesInFlight;
 
+    /// <summary>Gets the function that returns a node's host.</summary>
+    public Func<int, string> GetHost { get; init; } = _ => "127.0.0.1";
+
+    /// <summary>Gets the time between two rounds in which all clients send a pipeline, or 0 to send without pauses.</summary>
+    public int RoundMs { get; init; }
+
     /// <summary>Runs a scenario, reads all keys, and fails the test unless the history is valid.</summary>
     /// <param name="scenario">A function that calls <see cref="BurstAsync"/>. It must leave a quorum of nodes healthy.</param>
     public async Task<MixedLoadResult> RunAsync(Func<Task> scenario)
@@ -141,8 +147,9 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
         }
     }
 
-    // Returns the port of the first running node, starting at the given one.
-    private int FindPort(int node) => Enumerable.Range(node, nodes).Select(n => getPort(n % nodes)).First(port => port != 0);
+    // Returns the endpoint of the first running node, starting at the given one.
+    private (string Host, int Port) FindEndpoint(int node) =>
+        Enumerable.Range(node, nodes).Select(n => (GetHost(n % nodes), Port: getPort(n % nodes))).First(found => found.Port != 0);
 
     private MixedRequests CreateRequests(string group, Random random) =>
         new(group, random, () => $"v{Interlocked.Increment(ref _values)}");
@@ -153,13 +160,15 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
         await using var connection = new Connection(this);
         while (true)
         {
+            if (RoundMs > 0)
+                await Task.Delay(RoundMs - (int)(Environment.TickCount64 % RoundMs));
             await _running.Task;
             if (_isStopped)
                 return;
             var group = $"{_prefix}-{team}-{Interlocked.Increment(ref _pipelinesByTeam[team]) / PipelinesPerGroup}";
             var requests = CreateRequests(group, random);
             MixedRequest[] pipeline = [.. Enumerable.Range(0, random.Next(1, MaxDepth + 1)).Select(_ => requests.Next())];
-            if (await connection.TrySendAsync(FindPort(client), group, pipeline))
+            if (await connection.TrySendAsync(FindEndpoint(client), group, pipeline))
                 Interlocked.Increment(ref _donePipelines);
             else
                 await Task.Delay(Backoff);
@@ -174,7 +183,7 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
         {
             var read = CreateRequests(group, Random.Shared).ReadAll();
             await Polling.UntilAsync(
-                () => connection.TrySendAsync(FindPort(0), group, [read]),
+                () => connection.TrySendAsync(FindEndpoint(0), group, [read]),
                 () => $"The keys of {group} could not be read.",
                 TimeoutSeconds
             );
@@ -185,19 +194,19 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
     private sealed class Connection(MixedPipelineLoad load) : IAsyncDisposable
     {
         private RespClient? _client;
-        private int _port;
+        private (string Host, int Port) _endpoint;
         private int _id;
         private long _sequence;
 
         /// <summary>Sends the requests in one socket write, and returns true if all of them succeed.</summary>
-        public async Task<bool> TrySendAsync(int port, string group, MixedRequest[] requests)
+        public async Task<bool> TrySendAsync((string, int) endpoint, string group, MixedRequest[] requests)
         {
             using var timeout = new CancellationTokenSource(Timeout);
             var transactions = new List<HistoryTransaction>();
             Interlocked.Increment(ref load._pipelinesInFlight);
             try
             {
-                var client = await ConnectAsync(port, timeout.Token);
+                var client = await ConnectAsync(endpoint, timeout.Token);
                 var call = Interlocked.Increment(ref load._time);
                 foreach (var request in requests)
                 {
@@ -235,13 +244,13 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
             _client = null;
         }
 
-        private async Task<RespClient> ConnectAsync(int port, CancellationToken cancellationToken)
+        private async Task<RespClient> ConnectAsync((string, int) endpoint, CancellationToken cancellationToken)
         {
-            if (_client is not null && port == _port)
+            if (_client is not null && endpoint == _endpoint)
                 return _client;
             await DisposeAsync();
-            (_port, _id, _sequence) = (port, Interlocked.Increment(ref load._connections), 0);
-            return _client = await RespClient.ConnectAsync("127.0.0.1", port, cancellationToken: cancellationToken);
+            (_endpoint, _id, _sequence) = (endpoint, Interlocked.Increment(ref load._connections), 0);
+            return _client = await RespClient.ConnectAsync(_endpoint.Host, _endpoint.Port, cancellationToken: cancellationToken);
         }
     }
 }
