@@ -7,11 +7,29 @@ namespace Firecloud.Actors.Settings;
 /// <summary>Reads and validates <c>firecloud.cluster-id</c>, which declares that the node's cluster already exists.</summary>
 internal static class ClusterIdSetting
 {
-    /// <summary>Returns the configured cluster ID, or 0 if the setting is empty.</summary>
-    public static ulong Read(ConfigReader reader) =>
-        reader.ReadString("cluster-id") is not { Length: > 0 } text ? 0
-        : ulong.TryParse(text, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var id) && id != 0 ? id
-        : throw reader.InvalidSetting("cluster-id", text, "must be the hexadecimal ID that 'cell add' or 'member add' prints.");
+    private const string FilePrefix = "file:";
+
+    /// <summary>Returns the configured cluster ID, or 0 if the setting is empty or names a file that does not exist.</summary>
+    public static ulong Read(ConfigReader reader)
+    {
+        var value = reader.ReadString("cluster-id");
+        try
+        {
+            var text = GetFile(value) is { Length: > 0 } file ? File.ReadAllText(file).Trim() : value;
+            return string.IsNullOrEmpty(text) ? 0
+                : ulong.TryParse(text, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var id) && id != 0 ? id
+                : throw reader.InvalidSetting("cluster-id", value, "must be the hexadecimal ID that 'firecloud cell id' prints.");
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            var isMissing = e is FileNotFoundException or DirectoryNotFoundException;
+            return isMissing ? 0UL : throw reader.InvalidSetting("cluster-id", value, $"cannot be read. {e.Message}");
+        }
+    }
+
+    /// <summary>Returns the path of the file that a value of the setting names, or an empty string.</summary>
+    public static string GetFile(string? value) =>
+        value?.StartsWith(FilePrefix, StringComparison.Ordinal) == true ? value[FilePrefix.Length..] : "";
 
     /// <summary>Returns an error if the configured cluster ID conflicts with the node's state, and otherwise null.</summary>
     /// <param name="declared">The configured cluster ID, or 0 if the setting is empty.</param>

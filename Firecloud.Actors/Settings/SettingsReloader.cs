@@ -149,6 +149,7 @@ internal sealed class SettingsReloader : IDisposable
         Secrets
             .GetClientFiles(config)
             .Concat([security.Certificate, security.CertificateKey, security.ClientCa, security.ClientCrl])
+            .Append(ClusterIdSetting.GetFile(config.GetString("firecloud.cluster-id")))
             .Where(path => path.Length > 0);
 
     // A reload never enables or disables a security feature, so that a truncated file cannot leave the node unprotected.

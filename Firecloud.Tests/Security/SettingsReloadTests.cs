@@ -212,6 +212,29 @@ public sealed class SettingsReloadTests
     }
 
     [Fact]
+    public async Task Reload_reads_the_cluster_ID_from_a_file_that_appears_later()
+    {
+        using var work = new WorkDirectory();
+        var file = Path.Combine(work.Path, "cluster-id");
+        var settings = $"firecloud.cluster-id = \"file:{file.Replace('\\', '/')}\"";
+        await using var cluster = await InProcessCluster.StartAsync([1], settings);
+        var id = (await cluster.Node(0).StatusAsync(MaxWait)).Cluster;
+
+        Assert.Contains("another cluster", Publish("1"), StringComparison.Ordinal);
+        Assert.Contains("hexadecimal", Publish("none"), StringComparison.Ordinal);
+        Assert.Null(Publish($"{id}\n"));
+        Assert.Equal(id, $"{NodeSettings.From(cluster.Node(0).Reloader.Reloaded!).DeclaredClusterId:x}");
+
+        string? Publish(string content)
+        {
+            File.WriteAllText(file, content);
+            cluster.Node(0).Reloader.Poll();
+            cluster.Node(0).Reloader.Poll();
+            return cluster.Node(0).Reloader.Error;
+        }
+    }
+
+    [Fact]
     public async Task Reload_names_the_changed_settings_that_need_a_restart()
     {
         using var work = new WorkDirectory();

@@ -160,9 +160,9 @@ internal static class InitCommand
                 areHostsUnique && !machines[i].StartsWith('[') ? machines[i].Split(':')[0] : members[i].ToFileName()
             );
             // A node with a loopback address runs on this machine, so its paths point into the generated directory.
-            var (secretFile, defaultData) = MachineAddresses.IsLoopback(members[i])
-                ? (Path.GetFullPath($"{machineDirectory}/secret"), Path.GetFullPath($"{machineDirectory}/data"))
-                : ("/etc/firecloud/secret", "/var/lib/firecloud/node-{node}");
+            var (prefix, defaultData) = MachineAddresses.IsLoopback(members[i])
+                ? (Path.GetFullPath($"{machineDirectory}/"), Path.GetFullPath($"{machineDirectory}/data"))
+                : ("/etc/firecloud/", "/var/lib/firecloud/node-{node}");
             var colocated = members.FindAll(other => MachineAddresses.AreOnSameMachine(other, members[i]));
             var data = dataDirectory is null ? defaultData : GetDataDirectory(dataDirectory, isShared: colocated.Count > 1);
             var httpPort = FirstHttpPort + colocated.IndexOf(members[i]);
@@ -174,7 +174,7 @@ internal static class InitCommand
                 Path.Combine(machineDirectory, "firecloud.conf"),
                 $$"""
                 # To print all settings, including defaults, run: firecloud config --config firecloud.conf
-                firecloud.security.secrets = [{{Hocon.Quote($"file:{secretFile}")}}]
+                firecloud.security.secrets = [{{Hocon.Quote($"file:{prefix}secret")}}]
                 # Applications use the secret that `firecloud client-secret` prints. To give each application its own
                 # secret, replace the next line with client-secrets, and add a user with the name of each secret.
                 firecloud.security.derived-client-secret = on
@@ -183,6 +183,8 @@ internal static class InitCommand
                   node = {{i}}
                   members = [{{string.Join(", ", members.Select(m => $"\"{m}\""))}}]
                   votes = [{{string.Join(", ", GetVotes(members.Count))}}]
+                  # Before you add a second cell, write the output of `firecloud cell id` to this file.
+                  cluster-id = {{Hocon.Quote($"file:{prefix}cluster-id")}}
                   # The failure zone of this machine, such as its rack. A node without a zone counts as a zone of its own.
                   zone = {{Hocon.Quote(zones[i] ?? "")}}
                   storage.data-dir = {{Hocon.Quote(data)}}
