@@ -47,6 +47,8 @@ public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
         await ExpectAsync(3, $"{first} is already a member of cell 0", 0, "member", "add", first, "--cell", "1");
         await ExpectAsync(3, "needs 4 reachable spares, but the cluster has 0", 6, "cell", "add");
         await ExpectAsync(3, "Cell 0 cannot be removed", 6, "cell", "remove", "0");
+        var members = string.Join(',', TestCells.GetNodes(0).Select(_cluster.GetEndpoint));
+        await ExpectAsync(3, "List cell 1 with its members", 6, "cell", "apply", members, second);
         await ExpectAsync(0, "dry run, so nothing was changed", 6, "cell", "remove", "1", "--dry-run");
         await ExpectAsync(0, "The balancer is paused", 6, "cell", "balancer", "pause");
         Assert.Equal(

@@ -26,6 +26,26 @@ internal static class CellCommands
         ["pause"] = BalancerMode.Paused,
     };
 
+    private static readonly Argument<string[]> Layout = new("MEMBERS")
+    {
+        Description = "The comma-separated addresses of the members of each cell, including cell 0, starting with the master.",
+        Arity = ArgumentArity.OneOrMore,
+    };
+
+    private static readonly Option<string?> Output = new("--output")
+    {
+        Description = "Also write the ID to this file.",
+        HelpName = "FILE",
+    };
+
+    private delegate Task<int> Runner(
+        ParseResult r,
+        FirecloudClient client,
+        CellOverview cells,
+        bool json,
+        CancellationToken stop
+    );
+
     /// <param name="nodes">The option that specifies the nodes to contact. One responding node of any cell is sufficient.</param>
     /// <param name="json">The option that selects JSON output.</param>
     public static Command Create(Option<string[]> nodes, Option<bool> json)
@@ -45,6 +65,22 @@ internal static class CellCommands
         )
         {
             Define("list", "List the cells, their members and shards, the spares and the state of the balancer.", null, [], null),
+            Define(
+                "id",
+                "Print the ID of the cluster, for the setting firecloud.cluster-id.",
+                null,
+                [Output],
+                null,
+                PrintIdAsync
+            ),
+            Define(
+                "apply",
+                "Add the listed cells that do not exist, remove all other cells, and wait until the cluster is balanced and healthy.",
+                Layout,
+                [ChangeTracker.WaitOption],
+                null,
+                ApplyAsync
+            ),
             Define(
                 "add",
                 "Form a new cell from four spares, and wait until it has received its share of the shards.",
@@ -84,7 +120,8 @@ internal static class CellCommands
             string description,
             Argument? argument,
             Option[] options,
-            Func<ParseResult, CellOverview, CellRequest>? plan
+            Func<ParseResult, CellOverview, CellRequest>? plan,
+            Runner? run = null
         )
         {
             var command = new Command(name, $"Experimental. {description}");
@@ -95,7 +132,9 @@ internal static class CellCommands
             SecretOptions.AddTo(command);
             command.SetAction(
                 (r, stop) =>
-                    ChangeTracker.RunAsync(r.GetValue(json), () => RunAsync(r, r.GetValue(nodes)!, plan, r.GetValue(json), stop))
+                    ChangeTracker.RunAsync(r.GetValue(json), () =>
+                        RunAsync(r, r.GetValue(nodes)!, plan, run, r.GetValue(json), stop)
+                    )
             );
             return command;
         }
@@ -148,6 +187,7 @@ internal static class CellCommands
         ParseResult parseResult,
         string[] nodes,
         Func<ParseResult, CellOverview, CellRequest>? plan,
+        Runner? run,
         bool json,
         CancellationToken cancellationToken
     )
@@ -157,15 +197,11 @@ internal static class CellCommands
         var cluster = await SurveyAsync(client, nodes, cancellationToken)
             ?? throw new FirecloudRefusedException("No member returned its status. Run 'firecloud doctor' for a diagnosis.");
         if (plan is null)
-            return CellTable.Print(cluster, json);
+            return run is null
+                ? CellTable.Print(cluster, json)
+                : await run(parseResult, client, cluster, json, cancellationToken);
         var request = plan(parseResult, cluster) with { IsDryRun = parseResult.GetValue(MemberCommands.DryRun) };
-        var cell = request.Command == CellCommand.AcceptLoss ? request.Cell : 0;
-        var selector = new CellSelector(client, [cluster.Reference.Address, .. nodes], _ => cell);
-        var (reply, _) = await selector.ExecuteAsync(
-            await selector.FindServingNodeAsync(cancellationToken),
-            (node, timeout) => client.Nodes.ExecuteCommandAsync(node, request, timeout, cancellationToken),
-            cancellationToken
-        );
+        var reply = await SendAsync(client, [cluster.Reference.Address, .. nodes], request, cancellationToken);
         if (!reply.Done)
             return Printer.PrintFailure("refused", reply.Message, json, ExitCodes.Refused);
         if (
@@ -179,25 +215,108 @@ internal static class CellCommands
         }
         if (!json)
             ChangeTracker.PrintProgress(Console.Out, reply.Message);
-        return CellTable.Print(await WaitAsync(client, request, committed, parseResult, json, cancellationToken), json);
+        var isRemoval = request.Command == CellCommand.Drain;
+        var cell = isRemoval ? request.Cell : committed.Configuration.Placement.Map.Cells[^1].Id;
+        var progress = new CellProgress(cell, isRemoval, committed);
+        return await WaitAsync(
+            parseResult,
+            client,
+            cluster,
+            (now, _) => Task.FromResult(progress.Evaluate(now)),
+            json,
+            cancellationToken
+        );
     }
 
-    private static Task<CellOverview> WaitAsync(
+    private static async Task<int> PrintIdAsync(
+        ParseResult r,
+        FirecloudClient _,
+        CellOverview cluster,
+        bool json,
+        CancellationToken stop
+    )
+    {
+        // A member that has lost its data reports the ID of its new store until it serves.
+        if (!cluster.Reference.Serving || (cluster.Reference.ScaleOut?.ClusterId ?? cluster.Reference.Cluster) is not { } id)
+            throw new FirecloudRefusedException("No member is serving requests. Run 'firecloud doctor' for a diagnosis.");
+        try
+        {
+            if (r.GetValue(Output) is { } file)
+                await File.WriteAllTextAsync(file, id, stop);
+            return Printer.PrintResult(json, ExitCodes.Success, id, ("clusterId", id));
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new FirecloudRefusedException(e.Message);
+        }
+    }
+
+    // Each step follows from the current state, so the command can be repeated after any failure.
+    private static Task<int> ApplyAsync(
+        ParseResult r,
         FirecloudClient client,
+        CellOverview first,
+        bool json,
+        CancellationToken token
+    )
+    {
+        var layout = new CellLayout([.. r.GetValue(Layout)!.Select(members => members.Split(','))]);
+        return WaitAsync(r, client, first, StepAsync, json, token);
+
+        async Task<ChangeProgress> StepAsync(CellOverview cluster, CancellationToken stop)
+        {
+            var (missing, surplus) = layout.Compare(cluster);
+            if (missing is null && surplus is null)
+                return layout.Evaluate(cluster);
+            try
+            {
+                var request = missing is null
+                    ? PlanRemoval(cluster, surplus!.Id)
+                    : PlanAddition(cluster, missing, isForced: false);
+                return new(
+                    ChangeState.Pending,
+                    (await SendAsync(client, cluster.Cells[0].Status.Members, request, stop)).Message
+                );
+            }
+            catch (FirecloudRefusedException e)
+            {
+                return new(ChangeState.Pending, e.Message);
+            }
+        }
+    }
+
+    private static async Task<AdminReply> SendAsync(
+        FirecloudClient client,
+        IReadOnlyList<string> nodes,
         CellRequest request,
-        ConfigurationRecord committed,
+        CancellationToken cancellationToken
+    )
+    {
+        var selector = new CellSelector(client, nodes, _ => request.Command == CellCommand.AcceptLoss ? request.Cell : 0);
+        var (reply, _) = await selector.ExecuteAsync(
+            await selector.FindServingNodeAsync(cancellationToken),
+            (node, timeout) => client.Nodes.ExecuteCommandAsync(node, request, timeout, cancellationToken),
+            cancellationToken
+        );
+        return reply;
+    }
+
+    private static async Task<int> WaitAsync(
         ParseResult parseResult,
+        FirecloudClient client,
+        CellOverview first,
+        Func<CellOverview, CancellationToken, Task<ChangeProgress>> evaluate,
         bool json,
         CancellationToken cancellationToken
     )
     {
-        var map = committed.Configuration.Placement.Map;
-        var isRemoval = request.Command == CellCommand.Drain;
-        var progress = new CellProgress(isRemoval ? request.Cell : map.Cells[^1].Id, isRemoval, committed);
-        IReadOnlyList<string> seeds = [.. map.Cells[0].Members.Select(member => member.ToString())];
+        IReadOnlyList<string> seeds = first.Cells[0].Status.Members;
         var printed = "";
         var sincePrinted = Stopwatch.StartNew();
-        return ChangeTracker.WaitAsync(PollAsync, PollInterval, parseResult, json, cancellationToken);
+        return CellTable.Print(
+            await ChangeTracker.WaitAsync(PollAsync, PollInterval, parseResult, json, cancellationToken),
+            json
+        );
 
         async Task<CellOverview?> PollAsync(Action<string> report, CancellationToken stop)
         {
@@ -206,7 +325,7 @@ internal static class CellCommands
             // Refresh the addresses to poll, because adding or removing a cell can take hours, during which the polled nodes may
             // be replaced.
             seeds = [.. cluster.Cells[0].Status.Members, cluster.Reference.Address];
-            var (state, detail) = progress.Evaluate(cluster);
+            var (state, detail) = await evaluate(cluster, stop);
             if (state != ChangeState.Pending)
                 return state == ChangeState.Completed ? cluster : throw new FirecloudOutcomeUnknownException(detail!);
             report(detail!);
