@@ -14,10 +14,22 @@ internal sealed record Chart(string Yaml, IReadOnlyList<JsonNode> Resources)
 {
     public static string SourceDirectory { get; } = Path.Combine(Command.Root, "deploy", "chart");
 
-    /// <summary>Gets the specification of the members' pods.</summary>
-    public JsonNode Pod => Find("StatefulSet")["spec"]!["template"]!["spec"]!;
+    /// <summary>Gets the specification of the pods of each cell.</summary>
+    public JsonNode[] Pods => [.. FindAll("StatefulSet").Select(set => set["spec"]!["template"]!["spec"]!)];
 
-    public static string GetHostName(int member) => $"firecloud-{member}.firecloud.default.svc.cluster.local";
+    /// <summary>Returns the name of a pod. The members of all cells are numbered consecutively.</summary>
+    public static string GetPodName(int member) =>
+        member / PodCluster.Members is > 0 and var cell
+            ? $"firecloud-cell-{(char)('a' + cell)}-{member % PodCluster.Members}"
+            : $"firecloud-{member}";
+
+    public static string GetHostName(int member) => $"{GetPodName(member)}.firecloud.default.svc.cluster.local";
+
+    /// <summary>Returns the containers of a pod's specification in the order in which they run.</summary>
+    public static JsonNode[] GetContainers(JsonNode pod) =>
+        [.. (pod["initContainers"]?.AsArray() ?? []).Concat(pod["containers"]!.AsArray()).OfType<JsonNode>()];
+
+    public static string[] GetArguments(JsonNode container) => [.. container["args"]!.AsArray().Select(each => $"{each}")];
 
     /// <summary>Runs <c>helm template</c> with an image and the given further arguments.</summary>
     public static Task<ProcessResult> RunHelmAsync(params string[] arguments)
@@ -40,5 +52,7 @@ internal sealed record Chart(string Yaml, IReadOnlyList<JsonNode> Resources)
         return new Chart(run.Output, resources);
     }
 
-    public JsonNode Find(string kind) => Resources.Single(resource => $"{resource["kind"]}" == kind);
+    public JsonNode Find(string kind) => FindAll(kind).Single();
+
+    public IEnumerable<JsonNode> FindAll(string kind) => Resources.Where(resource => $"{resource["kind"]}" == kind);
 }

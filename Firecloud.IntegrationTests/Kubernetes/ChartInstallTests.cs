@@ -1,5 +1,6 @@
 using System.Text.Json.Nodes;
 using System.Text.RegularExpressions;
+using Firecloud.Protocol.Cells;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -11,6 +12,8 @@ namespace Firecloud.IntegrationTests.Kubernetes;
 public sealed class ChartInstallTests
 {
     private const string Pods = "/api/v1/namespaces/default/pods";
+    private const string Members = "labelSelector=app.kubernetes.io/instance=db";
+    private const string ClusterId = "5e1f0c";
 
     // The time is in the past, so that the StatefulSet does not wait for minReadySeconds.
     private const string Ready = """
@@ -78,6 +81,133 @@ public sealed class ChartInstallTests
         }
     }
 
+    [ConditionalFact(Needs.Helm, Needs.Kubernetes)]
+    public async Task Cells_follow_the_value_and_keep_their_pods_until_the_job_has_drained_them()
+    {
+        await using var kubernetes = new KubernetesServers();
+        await kubernetes.WaitUntilReadyAsync();
+        kubernetes.StartControllers();
+        await kubernetes.AddWorkersAsync("abc");
+        await AddVolumesAsync(kubernetes, cells: 3);
+        await RunHelmAsync(kubernetes, "install", "db", Chart.SourceDirectory, "--wait", "--set=image.repository=firecloud");
+        string[] upgrade = ["upgrade", "db", Chart.SourceDirectory, "--reuse-values"];
+
+        await ScaleAsync(3);
+        var members = await ListAsync(kubernetes, Members);
+        Assert.Equal(12, members.Length);
+        foreach (var cell in members.GroupBy(pod => $"{pod["metadata"]!["generateName"]}"))
+            Assert.Null(
+                Zones.FindCriticalZone([.. cell.Select(pod => (string?)$"{pod["spec"]!["nodeName"]}"[..1]).Zip([2, 1, 1, 1])])
+            );
+        await Polling.UntilAsync(async () => await GetAsync("pdb", "status.expectedPods") == "4 4 4");
+        Assert.Equal(ClusterId, await GetAsync("configmap", "data.cluster-id"));
+        var volumes = await GetAsync("pvc", "metadata.uid");
+
+        // No Job completes, as if the drain failed.
+        await RunHelmAsync(kubernetes, [.. upgrade, "--set=cells=1"]);
+        var outdated = await GetJobPodAsync(kubernetes, cells: 1);
+        await RunHelmAsync(kubernetes, "rollback", "db", "1");
+        Assert.Equal("db db-cell-b db-cell-c", await GetAsync("statefulset", "metadata.name"));
+        Assert.Equal("db db-cell-b db-cell-c", await GetAsync("pdb", "metadata.name"));
+        Assert.Equal(ClusterId, await GetAsync("configmap", "data.cluster-id"));
+
+        await ScaleAsync(2);
+        var refused = await RunKubectlAsJobAsync(kubernetes, outdated, Chart.GetArguments(outdated["spec"]!["containers"]![0]!));
+        Assert.Contains("\"db-cell-b\" is forbidden", refused.Errors, StringComparison.Ordinal);
+        Assert.Equal("db db-cell-b", await GetAsync("statefulset", "metadata.name"));
+        Assert.Equal(ClusterId, await GetAsync("configmap", "data.cluster-id"));
+
+        await ScaleAsync(1);
+        Assert.Equal("db", await GetAsync("statefulset", "metadata.name"));
+        Assert.Equal("db", await GetAsync("pdb", "metadata.name"));
+        Assert.Empty(await GetAsync("configmap", "data.cluster-id"));
+
+        await ScaleAsync(2);
+        Assert.Equal(volumes, await GetAsync("pvc", "metadata.uid"));
+
+        async Task ScaleAsync(int cells)
+        {
+            var helm = RunHelmAsync(kubernetes, [.. upgrade, $"--set=cells={cells}", "--wait", "--wait-for-jobs"]);
+            await Task.WhenAll(RunCellsJobAsync(kubernetes, cells), helm);
+            await Polling.UntilAsync(async () =>
+            {
+                await UpdatePodsAsync(kubernetes);
+                return (await ListAsync(kubernetes, Members)).Length == cells * PodCluster.Members;
+            });
+        }
+
+        async Task<string> GetAsync(string kind, string field)
+        {
+            var run = await kubernetes.RunKubectlAsync("", "get", kind, $"-o=jsonpath={{.items[*].{field}}}");
+            Assert.True(run.ExitCode == 0, $"{run}");
+            return run.Output.Trim();
+        }
+    }
+
+    // Runs kubectl as the containers of the Job do, and simulates the firecloud commands, which ChartTests runs.
+    private static async Task RunCellsJobAsync(KubernetesServers kubernetes, int cells)
+    {
+        using var tmp = new WorkDirectory();
+        var pod = await GetJobPodAsync(kubernetes, cells);
+        await File.WriteAllTextAsync(
+            $"{tmp.Path}/kustomization.yaml",
+            $"{pod["metadata"]!["annotations"]!["firecloud-kustomization"]}"
+        );
+        foreach (var container in Chart.GetContainers(pod["spec"]!))
+        {
+            string[] arguments =
+            [
+                .. Chart.GetArguments(container).Select(a => a.Replace("/tmp", tmp.Path, StringComparison.Ordinal)),
+            ];
+            if (arguments is ["cell", "id", "--output", var file])
+            {
+                await File.WriteAllTextAsync(file, ClusterId);
+            }
+            else if (arguments is ["cell", "apply", _, .. var added])
+            {
+                foreach (var name in added.SelectMany(members => members.Split(',')).Select(address => address.Split('.')[0]))
+                    await Polling.UntilAsync(() => TryAssignAsync(name), $"{name} is not scheduled.");
+            }
+            else
+            {
+                var run = await RunKubectlAsJobAsync(kubernetes, pod, arguments);
+                Assert.True(run.ExitCode == 0, $"{run}");
+            }
+        }
+        await SetStatusAsync(kubernetes, pod, Succeeded);
+
+        async Task<bool> TryAssignAsync(string name) =>
+            await ListAsync(kubernetes, $"fieldSelector=spec.nodeName!=,metadata.name={name}") is [var spare]
+            && (await SetStatusAsync(kubernetes, spare, Ready)).ExitCode == 0;
+    }
+
+    private static async Task<JsonNode> GetJobPodAsync(KubernetesServers kubernetes, int cells)
+    {
+        JsonNode? found = null;
+        await Polling.UntilAsync(async () =>
+        {
+            var pods = await ListAsync(kubernetes, "fieldSelector=status.phase=Pending,spec.serviceAccountName=db-cells");
+            found = pods.FirstOrDefault(pod =>
+                pod["metadata"]!["deletionTimestamp"] is null
+                && Chart.GetArguments(Chart.GetContainers(pod["spec"]!)[^2]).Length == 2 + cells
+            );
+            return found is not null;
+        });
+        return found!;
+    }
+
+    private static Task<ProcessResult> RunKubectlAsJobAsync(KubernetesServers kubernetes, JsonNode pod, string[] arguments) =>
+        kubernetes.RunKubectlAsync(
+            "",
+            [$"--as=system:serviceaccount:default:{pod["spec"]!["serviceAccountName"]}", .. arguments]
+        );
+
+    private static Task<ProcessResult> SetStatusAsync(KubernetesServers kubernetes, JsonNode pod, string status) =>
+        kubernetes.RunKubectlAsync("", "patch", $"pod/{pod["metadata"]!["name"]}", "--subresource=status", $"--patch={status}");
+
+    private static async Task<JsonNode[]> ListAsync(KubernetesServers kubernetes, string query) =>
+        [.. (await kubernetes.SendAsync(HttpMethod.Get, $"{Pods}?{query}"))["items"]!.AsArray().OfType<JsonNode>()];
+
     private static async Task<string> RunHelmAsync(KubernetesServers kubernetes, params string[] arguments)
     {
         var running = kubernetes.RunHelmAsync([.. arguments, "--timeout=50s"]);
@@ -94,19 +224,20 @@ public sealed class ChartInstallTests
     // If a command fails because a controller has changed the pod, the next call repeats it.
     private static async Task UpdatePodsAsync(KubernetesServers kubernetes)
     {
-        var scheduled = await kubernetes.SendAsync(HttpMethod.Get, $"{Pods}?fieldSelector=spec.nodeName!=");
-        foreach (var pod in scheduled["items"]!.AsArray())
+        foreach (var pod in await ListAsync(kubernetes, "fieldSelector=spec.nodeName!="))
         {
-            var name = $"pod/{pod!["metadata"]!["name"]}";
+            var name = $"pod/{pod["metadata"]!["name"]}";
+            // RunCellsJobAsync completes its Job, and a spare is not ready until that Job has assigned it.
+            var needsCellsJob = name.Contains("-cell", StringComparison.Ordinal);
             var status = $"{pod["spec"]!["restartPolicy"]}" == "Never" ? Succeeded : Ready;
             if (pod["metadata"]!["deletionTimestamp"] is not null)
                 await kubernetes.RunKubectlAsync("", "delete", name, "--force", "--wait=false");
-            else if ($"{pod["status"]!["phase"]}" == "Pending")
-                await kubernetes.RunKubectlAsync("", "patch", name, "--subresource=status", $"--patch={status}");
+            else if ($"{pod["status"]!["phase"]}" == "Pending" && !needsCellsJob)
+                await SetStatusAsync(kubernetes, pod, status);
         }
     }
 
-    private static async Task AddVolumesAsync(KubernetesServers kubernetes)
+    private static async Task AddVolumesAsync(KubernetesServers kubernetes, int cells = 1)
     {
         const string StorageClass = """
             {
@@ -128,7 +259,7 @@ public sealed class ChartInstallTests
             }
             """;
         await kubernetes.SendAsync(HttpMethod.Post, "/apis/storage.k8s.io/v1/storageclasses", JsonNode.Parse(StorageClass));
-        for (var i = 0; i < PodCluster.Members + 1; i++)
+        for (var i = 0; i < (cells * PodCluster.Members) + 1; i++)
             await kubernetes.SendAsync(HttpMethod.Post, "/api/v1/persistentvolumes", JsonNode.Parse(Volume));
     }
 

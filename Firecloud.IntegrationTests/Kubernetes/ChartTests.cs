@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Net.Sockets;
 using System.Security.Authentication;
+using System.Text.Json.Nodes;
 using Firecloud.Actors.Settings;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -61,6 +62,69 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
         var restore = await Chart.RenderAsync($"--set=restore.file={file}", "--show-only=templates/restore.yaml");
         await Pods.RunAsync(restore.Find("Job")["spec"]!["template"]!);
         await AssertNothingIsLostAsync();
+    }
+
+    [ConditionalFact(Needs.Helm, Needs.NetworkNamespaces, Needs.Mount)]
+    public async Task Job_adds_and_removes_a_cell_and_adds_it_again_with_the_same_volumes()
+    {
+        int[] added = [4, 5, 6, 7];
+        _pods = await PodCluster.CreateAsync(await Chart.RenderAsync("--set=cells=2"));
+        CreateSecrets();
+        await Pods.StartAsync(AllMembers);
+
+        await WriteDuringAsync("Growth", GrowAsync, double.MaxValue);
+        await WriteDuringAsync("Shrinking", () => RunCellsJobAsync(1, "cell 0: active, serving, 256 shards"), double.MaxValue);
+        await Pods.KillAsync(added);
+        await AssertNothingIsLostAsync();
+        await WriteDuringAsync("Second growth", GrowAsync, double.MaxValue);
+        await RunCellsJobAsync(2, "cell 2: active, serving, 128 shards");
+        await AssertNothingIsLostAsync();
+
+        // The new cell 0 knows no other cell. It must neither start a second cluster nor let the Job delete the other cell.
+        await Pods.KillAsync([.. AllMembers, .. added]);
+        Array.ForEach(AllMembers, member => Directory.Delete(Pods.GetVolume($"data-firecloud-{member}"), recursive: true));
+        await Pods.StartUnreadyAsync(AllMembers);
+        var job = await RenderCellsJobAsync(1);
+        var apply = job["initContainers"]![0]!;
+        apply["args"]!.AsArray().Add("--wait=5s");
+        await Polling.UntilAsync(async () =>
+        {
+            var run = await Pods.RunContainerAsync(job, apply);
+            output.WriteLine($"{run}");
+            Assert.NotEqual(0, run.ExitCode);
+            return run.Errors.Contains("suspended", StringComparison.Ordinal);
+        });
+
+        Task GrowAsync() => Task.WhenAll(Pods.StartUnreadyAsync(added), RunCellsJobAsync(2, "active, serving, 128 shards"));
+    }
+
+    private static async Task<JsonNode> RenderCellsJobAsync(int cells)
+    {
+        var chart = await Chart.RenderAsync($"--set=cells={cells}", "--show-only=templates/cells.yaml");
+        return chart.Find("Job")["spec"]!["template"]!["spec"]!;
+    }
+
+    // ChartInstallTests runs the containers with kubectl. Here, only their effect on the ConfigMap is simulated.
+    private async Task RunCellsJobAsync(int cells, string expected)
+    {
+        var job = await RenderCellsJobAsync(cells);
+        var file = $"{Pods.GetVolume("firecloud-cluster-id")}/cluster-id";
+        var log = "";
+        foreach (var container in Chart.GetContainers(job))
+        {
+            var arguments = Chart.GetArguments(container);
+            if (arguments[0] == "apply")
+                File.Move($"{Pods.GetVolume("tmp-firecloud--1")}/cluster-id", file, overwrite: true);
+            if (arguments.Contains("configmap/firecloud-cluster-id"))
+                File.Delete(file);
+            if (arguments[0] != "cell")
+                continue;
+            var run = await Pods.RunContainerAsync(job, container);
+            output.WriteLine($"{run}");
+            Assert.True(run.ExitCode == 0, $"{run}\n{Pods.Logs}");
+            log = run.Output;
+        }
+        Assert.Contains(expected, log, StringComparison.Ordinal);
     }
 
     private void CreateSecrets()

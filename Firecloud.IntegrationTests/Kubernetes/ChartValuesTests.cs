@@ -22,6 +22,7 @@ public sealed class ChartValuesTests
     [InlineData("image.repository=registry:5000/firecloud:1", "repository")]
     [InlineData("image.tag=latest", "tag")]
     [InlineData("placement.zones=2", "zones")]
+    [InlineData("cells=0", "cells")]
     [InlineData("replicas=2", "replicas")]
     [InlineData("resources.memory=256Mi", "memory")]
     [InlineData("terminationGracePeriodSeconds=1", "terminationGracePeriodSeconds")]
@@ -41,8 +42,10 @@ public sealed class ChartValuesTests
     {
         var chart = await Chart.RenderAsync();
         var rules = chart.Find("NetworkPolicy")["spec"]!["ingress"]!.AsArray();
+        // Only the rule for the nodes opens the control port, as one of all UDP ports.
+        var ports = chart.Pods[0]["containers"]![0]!["ports"]!.AsArray().Where(p => $"{p!["name"]}" != "control");
         Assert.Equal(
-            chart.Pod["containers"]![0]!["ports"]!.AsArray().Select(p => $"{p!["containerPort"]}/{p["protocol"]}").Order(),
+            ports.Select(p => $"{p!["containerPort"]}/{p["protocol"]}").Append("/UDP").Order(),
             rules.SelectMany(rule => rule!["ports"]!.AsArray()).Select(p => $"{p!["port"]}/{p["protocol"]}").Distinct().Order()
         );
         // An empty list of sources or an empty selector would admit everyone.
@@ -59,6 +62,29 @@ public sealed class ChartValuesTests
             Assert.Equal("shop", $"{peer["namespaceSelector"]!["matchLabels"]!["kubernetes.io/metadata.name"]}");
             Assert.Equal("true", $"{peer["podSelector"]!["matchLabels"]!["firecloud-client"]}");
         }
+    }
+
+    [ConditionalFact(Needs.Helm)]
+    public async Task Only_the_job_may_delete_an_added_cell_and_adding_one_does_not_change_cell_0()
+    {
+        var charts = await Task.WhenAll(Chart.RenderAsync(), Chart.RenderAsync("--set=cells=16"));
+
+        Assert.Empty(charts[0].FindAll("Role"));
+        // The selector is immutable, so it must remain that of version 1.0.0.
+        Assert.Equal(
+            """{"matchLabels":{"app.kubernetes.io/instance":"firecloud","app.kubernetes.io/name":"firecloud"}}""",
+            charts[0].Find("StatefulSet")["spec"]!["selector"]!.ToJsonString()
+        );
+        foreach (var kind in (string[])["StatefulSet", "PodDisruptionBudget"])
+        {
+            var cells = charts[1].FindAll(kind).ToArray();
+            Assert.Equal(16, cells.Length);
+            Assert.Equal($"{charts[0].Find(kind)}", $"{cells[0]}");
+            Assert.All(cells.Skip(1), cell =>
+                Assert.Equal("keep", $"{cell["metadata"]!["annotations"]!["helm.sh/resource-policy"]}")
+            );
+        }
+        Assert.All(charts[1].Find("Role")["rules"]!.AsArray(), rule => Assert.NotEmpty(rule!["resourceNames"]!.AsArray()));
     }
 
     [ConditionalFact(Needs.Helm)]

@@ -55,6 +55,7 @@ internal sealed class KubernetesServers : IAsyncDisposable
             $"--tls-cert-file={server.ChainFile}",
             $"--tls-private-key-file={server.KeyFile}",
             $"--token-auth-file={_pki.Write("tokens.csv", $"{Token},admin,admin,system:masters")}",
+            "--authorization-mode=RBAC",
             "--service-account-issuer=test",
             $"--service-account-key-file={key}",
             $"--service-account-signing-key-file={key}",

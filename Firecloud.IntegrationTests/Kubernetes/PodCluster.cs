@@ -13,39 +13,45 @@ namespace Firecloud.IntegrationTests.Kubernetes;
 /// </summary>
 internal sealed class PodCluster : IAsyncDisposable
 {
+    /// <summary>The number of members of a cell.</summary>
     public const int Members = 4;
 
-    /// <summary>The zone of each member.</summary>
+    /// <summary>The zone of each member of a cell.</summary>
     public const string Zones = "abbc";
-
-    private const int JobSlot = Members + 1;
 
     private static readonly TimeSpan DnsDelay = TimeSpan.FromSeconds(8);
 
     private readonly WorkDirectory _directory = new();
     private readonly HttpClient _http = new() { Timeout = TimeSpan.FromSeconds(2) };
-    private readonly Queue<int> _freeSlots = new(Enumerable.Range(0, JobSlot));
-    private readonly (ServerProcess Process, int Slot)[] _pods = new (ServerProcess, int)[Members];
-    private readonly string[] _dns = new string[Members];
+    private readonly Queue<int> _freeSlots;
+    private readonly (ServerProcess Process, int Slot)[] _pods;
+    private readonly string[] _dns;
     private readonly LabNetwork _network;
-    private readonly JsonNode _pod;
+    private readonly JsonNode[] _cells;
 
-    private PodCluster(LabNetwork network, JsonNode pod)
+    private PodCluster(LabNetwork network, JsonNode[] cells)
     {
-        (_network, _pod) = (network, pod);
+        _network = network;
+        _cells = cells;
+        _pods = new (ServerProcess, int)[cells.Length * Members];
+        _dns = new string[_pods.Length];
+        _freeSlots = new(Enumerable.Range(0, JobSlot));
         File.WriteAllText(HostsFile, "");
     }
 
     private string HostsFile => Path.Combine(_directory.Path, "hosts");
 
-    private JsonNode Container => _pod["containers"]![0]!;
+    private int JobSlot => _pods.Length + 1;
 
-    public static async Task<PodCluster> CreateAsync(Chart chart) => new(await LabNetwork.CreateAsync(JobSlot + 1), chart.Pod);
+    private JsonNode Container => _cells[0]["containers"]![0]!;
+
+    public static async Task<PodCluster> CreateAsync(Chart chart) =>
+        new(await LabNetwork.CreateAsync((chart.Pods.Length * Members) + 2), chart.Pods);
 
     /// <summary>Gets the end of the log of each member's latest pod.</summary>
     public string Logs => string.Join('\n', _pods.Select((pod, member) => $"Pod {member}:\n{pod.Process?.LogTail}"));
 
-    /// <summary>Returns the directory of a Secret or of a volume claim.</summary>
+    /// <summary>Returns the directory of a Secret, a ConfigMap or a volume claim.</summary>
     public string GetVolume(string name) => _directory.CreateSubdirectory(name);
 
     /// <summary>Returns the address that DNS has for a member.</summary>
@@ -57,23 +63,32 @@ internal sealed class PodCluster : IAsyncDisposable
     /// <summary>Creates pods, and waits until their probes pass. Fails if one of them exits.</summary>
     public async Task StartAsync(params int[] members)
     {
+        await StartUnreadyAsync(members);
+        foreach (var probe in (string[])["readinessProbe", "livenessProbe"])
+            await Task.WhenAll(members.Select(member => WaitForProbeAsync(member, probe)));
+    }
+
+    /// <summary>Creates pods, and waits only for their startup probes.</summary>
+    public async Task StartUnreadyAsync(params int[] members)
+    {
         foreach (var member in members)
         {
             var slot = _freeSlots.Dequeue();
-            _pods[member] = (ServerProcess.Start(CreateCommand(_pod, member, slot)), slot);
+            var pod = _cells[member / Members];
+            _pods[member] = (ServerProcess.Start(CreateCommand(pod, pod["containers"]![0]!, member, slot)), slot);
         }
         await Task.Delay(DnsDelay);
         foreach (var member in members)
             _dns[member] = _network.Address(_pods[member].Slot);
-        await File.WriteAllLinesAsync(HostsFile, _dns.Select((address, member) => $"{address} {Chart.GetHostName(member)}"));
-        foreach (var probe in (string[])["startupProbe", "readinessProbe", "livenessProbe"])
-            await Task.WhenAll(members.Select(member => WaitForProbeAsync(member, probe)));
+        var hosts = _dns.Select((address, member) => address is null ? "" : $"{address} {Chart.GetHostName(member)}");
+        await File.WriteAllLinesAsync(HostsFile, hosts);
+        await Task.WhenAll(members.Select(member => WaitForProbeAsync(member, "startupProbe")));
     }
 
     /// <summary>Deletes pods as the kubelet does, and checks that they exit within their grace period.</summary>
     public async Task DeleteAsync(params int[] members)
     {
-        var grace = TimeSpan.FromSeconds(int.Parse($"{_pod["terminationGracePeriodSeconds"]}", null));
+        var grace = TimeSpan.FromSeconds(int.Parse($"{_cells[0]["terminationGracePeriodSeconds"]}", null));
         var exits = await Task.WhenAll(members.Select(member => _pods[member].Process.TerminateAsync()))
             .WaitAsync(grace * Polling.TimeFactor);
         Assert.All(exits, exit => Assert.Equal(0, exit.ExitCode));
@@ -89,9 +104,13 @@ internal sealed class PodCluster : IAsyncDisposable
     /// <summary>Runs a pod or a pod template to completion, and checks that it succeeds.</summary>
     public async Task RunAsync(JsonNode pod)
     {
-        var run = await Command.RunAsync(CreateCommand(pod["spec"]!, member: -1, JobSlot));
+        var run = await RunContainerAsync(pod["spec"]!, pod["spec"]!["containers"]![0]!);
         Assert.True(run.ExitCode == 0, $"{run}");
     }
+
+    /// <summary>Runs one container of a pod's specification to completion.</summary>
+    public Task<ProcessResult> RunContainerAsync(JsonNode pod, JsonNode container) =>
+        Command.RunAsync(CreateCommand(pod, container, member: -1, JobSlot));
 
     public async ValueTask DisposeAsync()
     {
@@ -125,20 +144,20 @@ internal sealed class PodCluster : IAsyncDisposable
     }
 
     // The command has its own mount namespace, so only it sees the hosts file.
-    private ProcessStartInfo CreateCommand(JsonNode pod, int member, int slot)
+    private ProcessStartInfo CreateCommand(JsonNode pod, JsonNode container, int member, int slot)
     {
         const string Script = "mount --bind \"$0\" /etc/hosts && exec \"$@\"";
-        var container = pod["containers"]![0]!;
-        var arguments = container["args"]!.AsArray().Select(argument => MapPaths($"{argument}"));
+        var arguments = Chart.GetArguments(container).Select(MapPaths);
         var command = _network.Slot.InNamespace(slot, "sh", ["-c", Script, HostsFile, "dotnet", Command.HostDll, .. arguments]);
         foreach (var variable in container["env"]!.AsArray())
         {
             command.Environment[$"{variable!["name"]}"] = $"{variable["valueFrom"]?["fieldRef"]!["fieldPath"]}" switch
             {
-                "" => MapPaths($"{variable["value"]}"),
+                "" => MapPaths($"{variable["value"]}").Replace("$(POD_NAME)", Chart.GetPodName(member), StringComparison.Ordinal),
+                "metadata.name" => Chart.GetPodName(member),
                 "status.podIP" => _network.Address(slot),
                 "metadata.labels['apps.kubernetes.io/pod-index']" => $"{member}",
-                "metadata.labels['topology.kubernetes.io/zone']" => $"{Zones[member]}",
+                "metadata.labels['topology.kubernetes.io/zone']" => $"{Zones[member % Members]}",
                 var field => throw new InvalidOperationException($"The test has no value for {field}."),
             };
         }
@@ -152,7 +171,9 @@ internal sealed class PodCluster : IAsyncDisposable
             if (mount is null)
                 return text;
             var volume = pod["volumes"]!.AsArray().SingleOrDefault(each => $"{each!["name"]}" == $"{mount["name"]}");
-            var name = volume?["secret"]?["secretName"] ?? volume?["persistentVolumeClaim"]?["claimName"];
+            var name = volume?["secret"]?["secretName"]
+                ?? volume?["configMap"]?["name"]
+                ?? volume?["persistentVolumeClaim"]?["claimName"];
             var directory = GetVolume(name?.ToString() ?? $"{mount["name"]}-firecloud-{member}");
             return text.Replace($"{mount["mountPath"]}", directory, StringComparison.Ordinal);
         }

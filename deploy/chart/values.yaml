@@ -4,12 +4,18 @@
 # after the installation, because it identifies the members and their volumes.
 fullnameOverride: ""
 
+# The number of cells, 1 to 16, with four pods each. See "Scale out" in docs/operations/kubernetes.md. Without a value, a new
+# cluster has one cell, and the chart neither adds nor removes cells.
+cells: null
+
 image:
   # The name without a tag. The image is in no public registry, so this value is required.
   repository: ""
   # An empty string selects the version of the chart. A tag must name one version, so that a restart never upgrades a node.
   tag: ""
   pullSecrets: []
+  # The image with which the Job of `cells` runs kubectl. An empty string selects one from registry.k8s.io.
+  kubectl: ""
 
 # The Secret with the keys "members" (the member secret) and "users.conf". Generate the password of each user with
 # `firecloud new-password`, so that clients can log in to a restarted pod without delay.
@@ -24,7 +30,7 @@ tls:
 placement:
   # The node label that names a failure zone. Use kubernetes.io/hostname if the workers fail independently.
   topologyKey: topology.kubernetes.io/zone
-  # The number of zones that can run the pods. With four or more, each member gets a zone of its own.
+  # The number of zones that can run the pods. With four or more, each member of a cell gets a zone of its own.
   zones: 3
   nodeSelector: {}
   tolerations: []

@@ -11,6 +11,18 @@
 {{ include "firecloud.fullname" . }}-restore-{{ toJson .Values.restore | sha256sum | trunc 8 }}
 {{- end }}
 
+{{- define "firecloud.cellsJob" -}}
+{{ include "firecloud.fullname" . }}-cells-{{ list .Chart.Version .Values | toJson | sha256sum | trunc 8 }}
+{{- end }}
+
+{{/*
+The name of a cell's StatefulSet. The arguments are the root context and an index. The names have letters, because the cluster
+gives a cell a new number each time that it is added.
+*/}}
+{{- define "firecloud.cell" -}}
+{{ include "firecloud.fullname" (first .) }}{{ with last . }}-cell-{{ printf "%c" (add 97 .) }}{{ end }}
+{{- end }}
+
 {{- define "firecloud.labels" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -24,11 +36,12 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ include "firecloud.fullname" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* The addresses of all members, separated by commas. The arguments are the root context and a port. */}}
+{{/* The comma-separated addresses of a cell's members. The arguments are the root context, a port and an optional index. */}}
 {{- define "firecloud.addresses" -}}
+{{- $cell := include "firecloud.cell" (list (first .) (index (append . 0) 2)) }}
 {{- range $i := until 4 }}
 {{- if $i }},{{ end }}
-{{- include "firecloud.fullname" (first $) }}-{{ $i }}.{{ include "firecloud.domain" (first $) }}:{{ last $ }}
+{{- $cell }}-{{ $i }}.{{ include "firecloud.domain" (first $) }}:{{ index $ 1 }}
 {{- end }}
 {{- end }}
 

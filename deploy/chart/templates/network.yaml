@@ -37,11 +37,11 @@ spec:
     matchLabels: {{- include "firecloud.labels" . | nindent 6 }}
   policyTypes: [Ingress, Egress]
   ingress:
+    # A spare uses an ephemeral port besides the data port and the control port.
     - from:
         - podSelector: *nodes
       ports:
-        - { port: 8808, protocol: UDP }
-        - { port: 8908, protocol: UDP }
+        - { protocol: UDP }
     - from:
         {{- include "firecloud.clients" . | nindent 8 }}
       ports:

@@ -1,8 +1,26 @@
+{{- range $cell := until (int (.Values.cells | default 1)) }}
+{{- with $ }}
+{{- $name := include "firecloud.cell" (list . $cell) }}
+{{- $labels := include "firecloud.labels" . | fromYaml }}
+{{- $peers := dict "matchLabels" $labels }}
+{{- $annotations := dict }}
+{{- if $cell }}
+{{- $_ := set $labels "firecloud-cell" $name }}
+{{- /* Only the Job in cells.yaml may delete a cell, because only the cluster knows when the cell holds no shards. */}}
+{{- $_ := set $annotations "helm.sh/resource-policy" "keep" }}
+{{- $_ := set $annotations "argocd.argoproj.io/sync-options" "Prune=false" }}
+{{- $_ := set $annotations "kustomize.toolkit.fluxcd.io/prune" "disabled" }}
+{{- else }}
+{{- /* The pods of cell 0 have no label of their own, because the selector of an existing StatefulSet is immutable. */}}
+{{- $_ := set $peers "matchExpressions" (list (dict "key" "firecloud-cell" "operator" "DoesNotExist")) }}
+{{- end }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ include "firecloud.fullname" . }}
-  labels: {{- include "firecloud.labels" . | nindent 4 }}
+  name: {{ $name }}
+  labels: {{ toJson $labels }}
+  annotations: {{ toJson $annotations }}
 spec:
   serviceName: {{ include "firecloud.fullname" . }}
   replicas: 4
@@ -10,50 +28,42 @@ spec:
   podManagementPolicy: Parallel
   # A member accepts a new pod only when its DNS cache has the new address, which takes up to 30 s with the defaults of CoreDNS.
   minReadySeconds: 30
-  selector:
-    matchLabels: {{- include "firecloud.labels" . | nindent 6 }}
+  selector: { matchLabels: {{ toJson $labels }} }
   template:
     metadata:
-      labels: {{ merge (include "firecloud.labels" . | fromYaml) .Values.podLabels | toJson }}
+      labels: {{ merge (dict) $labels .Values.podLabels | toJson }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "firecloud.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       {{- $zone := .Values.placement.topologyKey }}
       {{- $sharesZones := eq (int .Values.placement.zones) 3 }}
+      {{- $master := merge (deepCopy $peers) (dict "matchLabels" (dict "apps.kubernetes.io/pod-index" "0")) }}
       # No zone may hold three of the five votes, so it has at most two members, and the master, pod 0, is alone.
       topologySpreadConstraints:
         - topologyKey: {{ $zone }}
           maxSkew: 2
           minDomains: 3
           whenUnsatisfiable: DoNotSchedule
-          labelSelector:
-            matchLabels: {{- include "firecloud.labels" . | nindent 14 }}
+          labelSelector: {{ toJson $peers }}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: {{ $zone }}
-              labelSelector:
-                matchLabels:
-                  {{- include "firecloud.labels" . | nindent 18 }}
-                  {{- if $sharesZones }}
-                  apps.kubernetes.io/pod-index: "0"
-                  {{- end }}
+              labelSelector: {{ ternary $master $peers $sharesZones | toJson }}
         {{- if $sharesZones }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 10
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- include "firecloud.labels" . | nindent 20 }}
+                labelSelector: {{ toJson $peers }}
         # The other members must leave a zone to the master, even if they are scheduled before it.
         podAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: {{ $zone }}
-                labelSelector:
-                  matchLabels: {{- include "firecloud.labels" . | nindent 20 }}
+                labelSelector: {{ toJson $peers }}
         {{- end }}
       containers:
         - name: firecloud
@@ -67,8 +77,17 @@ spec:
             - { name: redis-cluster, containerPort: 7579, protocol: TCP }
             - { name: http, containerPort: 9808, protocol: TCP }
           env:
+            {{- if $cell }}
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - { name: FIRECLOUD__JOIN__ADDRESS, value: "$(POD_NAME).{{ include "firecloud.domain" . }}:8808" }
+            - { name: FIRECLOUD__JOIN__SEEDS, value: {{ include "firecloud.addresses" (list . 8808) | quote }} }
+            {{- else }}
             - name: FIRECLOUD__NODE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
+            - { name: FIRECLOUD__MEMBERS, value: {{ include "firecloud.addresses" (list . 8808) | quote }} }
+            - { name: FIRECLOUD__CLUSTER_ID, value: "file:/run/firecloud/cluster/cluster-id" }
+            {{- end }}
             {{- if eq $zone "topology.kubernetes.io/zone" }}
             # Kubernetes 1.35 and later copy this label from the worker to the pod.
             - name: FIRECLOUD__ZONE
@@ -77,9 +96,10 @@ spec:
             # DNS can still have the address of the previous pod.
             - name: AKKA__REMOTE__FIRECLOUD_UDP__BIND_HOSTNAME
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            - { name: FIRECLOUD__MEMBERS, value: {{ include "firecloud.addresses" (list . 8808) | quote }} }
             - { name: FIRECLOUD__STORAGE__DATA_DIR, value: /var/lib/firecloud/data }
             - { name: FIRECLOUD__CONTROL__PORT, value: "8908" }
+            # Kubernetes replaces failed pods. The balancer would take their replacement from the spares of a new cell.
+            - { name: FIRECLOUD__CONTROL__REPLACE_AFTER, value: 20 d }
             - { name: FIRECLOUD__RESP__LISTEN, value: "*:7379" }
             - { name: FIRECLOUD__RESP__SENTINEL__LISTEN, value: "*:7479" }
             - { name: FIRECLOUD__RESP__CLUSTER__LISTEN, value: "*:7579" }
@@ -105,11 +125,13 @@ spec:
             - { name: data, mountPath: /var/lib/firecloud }
             - { name: tmp, mountPath: /tmp }
             - { name: secret, mountPath: /run/firecloud/secret, readOnly: true }
+            - { name: cluster, mountPath: /run/firecloud/cluster, readOnly: true }
             {{- if .Values.tls.enabled }}
             - { name: tls, mountPath: /run/firecloud/tls, readOnly: true }
             {{- end }}
       volumes:
         - { name: tmp, emptyDir: {} }
+        - { name: cluster, configMap: { name: {{ include "firecloud.fullname" . }}-cluster-id, optional: true } }
         - { name: secret, secret: { secretName: {{ quote .Values.secretName }}, defaultMode: 0440 } }
         {{- if .Values.tls.enabled }}
         - { name: tls, secret: { secretName: {{ quote .Values.tls.secretName }}, defaultMode: 0440 } }
@@ -127,9 +149,11 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "firecloud.fullname" . }}
-  labels: {{- include "firecloud.labels" . | nindent 4 }}
+  name: {{ $name }}
+  labels: {{ toJson $labels }}
+  annotations: {{ toJson $annotations }}
 spec:
   maxUnavailable: 1
-  selector:
-    matchLabels: {{- include "firecloud.labels" . | nindent 6 }}
+  selector: {{ toJson $peers }}
+{{- end }}
+{{- end }}
