@@ -11,6 +11,18 @@ internal sealed class CellProgress(int cellId, bool isRemoval, ConfigurationReco
 {
     private bool _wasListed;
 
+    /// <summary>Reports completion when a cluster has settled on a number of cells, so that all other nodes can stop.</summary>
+    public static ChangeProgress EvaluateLayout(CellOverview cluster, int count)
+    {
+        // A suspended member may have forgotten a cell. One that has missed a removal cannot restart without the cluster ID.
+        var statuses = cluster.Cells.SelectMany(cell => cell.Statuses);
+        var agree = statuses.All(status => status.SuspensionReason is null && status.ScaleOut?.Cells.Count == count);
+        var shares = cluster.Cells.Select(cell => $"Cell {cell.Id} serves {cell.Status.Shards} shards.");
+        return agree && cluster.IsBalanced && cluster.Cells.All(cell => cell is { Status.IsActive: true, Fault: null })
+            ? new(ChangeState.Completed)
+            : new(ChangeState.Pending, string.Join(' ', shares.Concat(cluster.DescribeActivity())));
+    }
+
     /// <summary>Returns the state of the change. The detail of a pending change includes the reasons for any delay.</summary>
     public ChangeProgress Evaluate(CellOverview cluster)
     {
