@@ -175,6 +175,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         if (_node.Service.ClusterAddresses.SequenceEqual(_announcedAddresses))
             return;
         _announcedAddresses = _node.Service.ClusterAddresses;
+        if (_announcedAddresses.Count == 0)
+            return;
         foreach (var member in _node.OtherCells.Placement.OtherCells.SelectMany(cell => cell.Members))
         {
             var coordinator = _coordinators.Get(member.Host, member.Port);
