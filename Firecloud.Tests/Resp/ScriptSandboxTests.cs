@@ -203,6 +203,21 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
         Assert.Equal("nil", await client.ExecuteAsync("GET", key));
     }
 
+    // The hash part is full, and its fractional keys collide. Rebuilding it for each element would exceed the test's timeout.
+    [Fact]
+    public async Task Insert_shifts_a_table_with_holes_without_rebuilding_it_for_each_element()
+    {
+        const string Body = """
+            local t = {}
+            for i = 1, 6000 do t[1 + i * 2^-52] = 1 end
+            for i = 1, 2191 do t[-2 * i] = i end
+            table.insert(t, -4384, 7)
+            return {t[-4384], t[-4382] or 0, t[-4381], t[-2] or 0, t[-1]}
+            """;
+        await using var client = await fixture.ConnectAsync();
+        Assert.Equal("[:7, :0, :2191, :0, :1]", await client.EvalAsync(Body));
+    }
+
     [Theory]
     [InlineData("return #string.rep('', 2^60)", ":0")]
     [InlineData("local t = {} for i = 1, 32768 do t[-i] = 1 end return t[-1]", ":1")]

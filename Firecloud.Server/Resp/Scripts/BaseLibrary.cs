@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using KeraLua;
 using static Firecloud.Server.Resp.Scripts.LuaApi;
 
@@ -89,10 +90,24 @@ internal static class BaseLibrary
     private static void Shift(LuaStack lua, long from, int step, double count)
     {
         const int InstructionsPerHole = 256;
+        List<long>? holes = null;
         for (; count > 0; count--, from += step)
         {
-            lua.Budget.Charge(lua_rawgeti(lua.L, 1, from) == LuaType.Nil ? InstructionsPerHole : 1);
-            lua.SetItem(1, from - step);
+            var isHole = lua_rawgeti(lua.L, 1, from) == LuaType.Nil;
+            lua.Budget.Charge(isHole ? InstructionsPerHole : 1);
+            if (!isHole)
+            {
+                lua.SetItem(1, from - step);
+                continue;
+            }
+            lua.Pop();
+            (holes ??= []).Add(from - step);
+        }
+        // Holes are written last. If removals and insertions alternated, Lua would rebuild a full hash part for each insertion.
+        foreach (var index in CollectionsMarshal.AsSpan(holes))
+        {
+            lua.PushNil();
+            lua_rawseti(lua.L, 1, index);
         }
     }
 
