@@ -44,8 +44,7 @@ internal static class CellsBench
         }
     }
 
-    private static Contender CreateContender(string title, int cells, Contender? previous) =>
-        new(title, async stores =>
+    private static Contender CreateContender(string title, int cells, Contender? previous) => new(title, async stores =>
         {
             if (previous is not null)
                 await stores.StopAsync(previous);
@@ -53,7 +52,10 @@ internal static class CellsBench
         });
 
     private static Metric CreateMetric(CellLoad load, Contender contender, int stage) =>
-        Metric.Create<CellCluster>(load.Title, contender, load.MeasureAsync) with { Stage = stage };
+        Metric.Create<CellCluster>(load.Title, contender, load.MeasureAsync) with
+        {
+            Stage = stage,
+        };
 
     private static void Publish(Report report)
     {
