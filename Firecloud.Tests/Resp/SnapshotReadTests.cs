@@ -38,4 +38,20 @@ public sealed class SnapshotReadTests
         Assert.Equal([":1", ":1"], await client.PipelineAsync(["STRLEN", "text"], ["LLEN", "list"]));
         Assert.Equal(":2", await client.ExecuteAsync("EXISTS", "text", "large"));
     }
+
+    [Fact]
+    public async Task Repeated_key_counts_once_toward_the_limit_of_a_snapshot()
+    {
+        const int Batches = 20;
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync("SET", "k1", "v");
+        string[] command = ["EXISTS", .. Enumerable.Range(0, 1200).Select(i => $"k{i % 3}")];
+
+        var requestsBefore = cluster.Node(0).Counters.RequestsSubmitted;
+        for (var i = 0; i < Batches; i++)
+            Assert.Equal(":400", await client.ExecuteAsync(command));
+
+        Assert.InRange(cluster.Node(0).Counters.RequestsSubmitted - requestsBefore, Batches, (2 * Batches) - 1);
+    }
 }

@@ -8,7 +8,11 @@ using Firecloud.Server.Limits;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>The <see cref="SnapshotRead"/> that serves all operations of a batch.</summary>
-internal sealed class BatchSnapshot(IClientContext client, List<RespRequest> requests, Operation read)
+/// <param name="client">The connection.</param>
+/// <param name="requests">The operations of the batch.</param>
+/// <param name="indexes">The index of each operation's key in the snapshot, which contains a repeated key only once.</param>
+/// <param name="read">The snapshot read.</param>
+internal sealed class BatchSnapshot(IClientContext client, List<RespRequest> requests, int[] indexes, Operation read)
     : PendingRequest(requests[0].Key, read, client.Server.Node.Settings.RequestTimeoutMs)
 {
     private OperationResult _result;
@@ -17,8 +21,12 @@ internal sealed class BatchSnapshot(IClientContext client, List<RespRequest> req
     public static BatchSnapshot? TryCreate(IClientContext client, List<CommandCall> calls)
     {
         List<RespRequest> requests = [.. calls.SelectMany(call => call.Requests)];
-        var read = SnapshotRead.TryCreate([.. requests.Select(request => request.Key)], client.Server.Node.Cells.Placement.Map);
-        return read is null ? null : new(client, requests, read) { Flow = client.Account.Flow, IsInternal = true };
+        var keys = new OrderedDictionary<Key, bool>(requests.Count);
+        var indexes = new int[requests.Count];
+        for (var i = 0; i < requests.Count; i++)
+            keys.TryAdd(requests[i].Key, true, out indexes[i]);
+        var read = SnapshotRead.TryCreate([.. keys.Keys], client.Server.Node.Cells.Placement.Map);
+        return read is null ? null : new(client, requests, indexes, read) { Flow = client.Account.Flow, IsInternal = true };
     }
 
     /// <inheritdoc/>
@@ -31,12 +39,12 @@ internal sealed class BatchSnapshot(IClientContext client, List<RespRequest> req
     /// <summary>Completes all commands, or none if they need a transaction or must wait for memory.</summary>
     public void SetResults(List<CommandCall> calls, long maxBytes)
     {
-        var bytes = _result.Records?.Sum(record => record.Value?.Length ?? 0) ?? 0;
+        var bytes = _result.Records is { } records ? indexes.Sum(index => (long)(records[index].Value?.Length ?? 0)) : 0;
         var fits = bytes <= maxBytes && (bytes < MemoryReservation.MinBytes || client.Account.Reservation.TryGrowTo(bytes));
         if (!fits || SnapshotRead.IsDeclined(_result))
             return;
         for (var i = 0; i < requests.Count; i++)
-            requests[i].Result = SnapshotRead.GetResult(_result, i);
+            requests[i].Result = SnapshotRead.GetResult(_result, indexes[i]);
         if (requests.Exists(request => CollectionOperation.NeedsTree(request.Operation, request.Result)))
         {
             requests.ForEach(request => request.Result = default);
