@@ -59,12 +59,15 @@ internal static class LocalNodes
             ? existing
             : AddTool(cluster.ApplicationBuilder, InstallerName, "--version").WithParentRelationship(cluster);
 
+    // Failed sources are ignored, so that a cached tool starts without a network.
     private static IResourceBuilder<ExecutableResource> AddTool(
         IDistributedApplicationBuilder builder,
         string name,
         params string[] arguments
     ) =>
-        builder.AddExecutable(name, "dotnet", ".", "tool", "exec", $"firecloud@{ToolVersion}", "--yes", "--").WithArgs(arguments);
+        builder
+            .AddExecutable(name, "dotnet", ".", "tool", "exec", $"firecloud@{ToolVersion}")
+            .WithArgs(["--yes", "--ignore-failed-sources", "--", .. arguments]);
 
     // The endpoint has no proxy, because a proxy would keep accepting connections for a node that has stopped.
     private static IResourceBuilder<ExecutableResource> WithListener(
