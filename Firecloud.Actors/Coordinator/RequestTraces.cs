@@ -141,9 +141,11 @@ internal sealed class RequestTraces
             }
             return null;
         }
-        // A replica call without a key confirms shard ownership for all pending reads. Record such a call in the trace of an
-        // arbitrary request.
-        return item.Key == default ? _byKey.Values.FirstOrDefault() : _byKey.GetValueOrDefault(item.Key);
+        if (item.Key != default)
+            return _byKey.GetValueOrDefault(item.Key);
+        // The Confirm of the log ballot serves all pending reads, so it is recorded in the trace of an arbitrary request. Those
+        // of the other shards belong to a takeover.
+        return item.Shard == LogSlots.Shard ? _byKey.Values.FirstOrDefault() : null;
     }
 
     private bool TryAdd(RequestId id, Activity activity, Key key)
