@@ -23,7 +23,9 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
     private const uint MaxCounter = Epochs.MaxRestored + (1 << 30);
 
     // The interval at which the cluster map is resent to a cell that has already confirmed it, in case that cell has lost it.
+    // It grows with the cluster, so that a cell sends a bounded number of these maps per interval.
     private const int RefreshIntervalMs = 20_000;
+    private const int MaxRefreshesPerInterval = 3;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly Dictionary<int, Peer> _peers = [];
@@ -50,11 +52,12 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         IsBusy = false;
         if (Placement is not { Map.ClusterId: not 0 } own)
             return;
+        var refreshMs = Math.Max(RefreshIntervalMs, own.OtherCells.Count() * RefreshIntervalMs / MaxRefreshesPerInterval);
         foreach (var cell in own.OtherCells)
         {
             if (!_peers.TryGetValue(cell.Id, out var peer))
                 peer = _peers[cell.Id] = new Peer();
-            peer.Observe(own.Map, GetNonce(reconfigurator.LatestRecord), nowMs);
+            peer.Observe(own.Map, GetNonce(reconfigurator.LatestRecord), nowMs, refreshMs);
             // Set IsBusy on every member, not only on the one that sends the map, so that another member takes over promptly if
             // the sender fails.
             IsBusy |= !peer.IsUpToDate && nowMs - peer.ChangedMs < MaxFastRetries * RetryIntervalMs;
@@ -237,7 +240,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
                 ConfirmedNonce = Nonce;
         }
 
-        public void Observe(ClusterMap own, ulong nonce, long nowMs)
+        public void Observe(ClusterMap own, ulong nonce, long nowMs, int refreshMs)
         {
             if (ReferenceEquals(own, _own) && nonce == Nonce && !_hasNewResponse)
                 return;
@@ -249,7 +252,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
             IsUpToDate = Confirmed is not null && ConfirmedNonce == nonce && Confirmed.Includes(own) && own.Includes(Confirmed);
             if (IsUpToDate && !IsAwaitingResponse)
             {
-                NextSendMs = nowMs + RefreshIntervalMs;
+                NextSendMs = nowMs + refreshMs;
             }
             else if (isChanged || wasUpToDate)
             {

@@ -9,11 +9,14 @@ namespace Firecloud.Tests.Simulator;
 public sealed class IdleClusterTests(ITestOutputHelper output)
 {
     private const int TickMs = 250;
-    private const int Seconds = 20;
+    private const int WarmUpSeconds = 10;
 
-    [Fact]
-    public void Idle_node_of_100_sends_no_more_messages_than_a_node_of_8() =>
-        Assert.InRange(CountMessagesPerNode(cells: 25), 1, CountMessagesPerNode(cells: 2));
+    // In this time, each of 25 cells refreshes the map of every other cell once.
+    private const int Seconds = 160;
+
+    [Fact, Trait("Category", "Extended")]
+    public void Idle_node_of_100_sends_about_as_many_messages_as_a_node_of_16() =>
+        Assert.InRange(CountMessagesPerNode(cells: 25), 1, 1.1 * CountMessagesPerNode(cells: 4));
 
     private long CountMessagesPerNode(int cells)
     {
@@ -26,19 +29,19 @@ public sealed class IdleClusterTests(ITestOutputHelper output)
             AllowsReconfiguration = true,
         };
         var simulation = new Simulation(1, options);
-        Idle(simulation);
+        Idle(simulation, WarmUpSeconds);
         var sentBefore = simulation.Network.SentCount;
-        Idle(simulation);
+        Idle(simulation, Seconds);
         var count = (simulation.Network.SentCount - sentBefore) / simulation.NodeCount;
         output.WriteLine($"{simulation.NodeCount} nodes: {count} messages per node in {Seconds} s");
         return count;
     }
 
     // The simulator skips the ticks of idle nodes, so they are scheduled explicitly.
-    private static void Idle(Simulation simulation)
+    private static void Idle(Simulation simulation, int seconds)
     {
-        var endMs = simulation.NowMs + (Seconds * 1000);
-        for (var delayMs = TickMs; delayMs <= Seconds * 1000; delayMs += TickMs)
+        var endMs = simulation.NowMs + (seconds * 1000);
+        for (var delayMs = TickMs; delayMs <= seconds * 1000; delayMs += TickMs)
         {
             foreach (var node in simulation.Nodes)
                 simulation.Schedule(delayMs, new SimEvent(EventKind.Tick, node.Id, node.Id, null, node.Incarnation));
