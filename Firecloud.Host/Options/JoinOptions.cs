@@ -9,14 +9,14 @@ internal static class JoinOptions
 {
     private static readonly Option<string?> Address = new("--address")
     {
-        Description = "Experimental. The UDP address of a spare that waits for a cell. Overrides firecloud.join.address.",
+        Description = "The UDP address of a spare that waits for a cell. Overrides firecloud.join.address.",
         HelpName = "host:port",
     };
 
     private static readonly Option<string[]> Join = new("--join")
     {
         Description =
-            "Experimental. The addresses of members that the spare contacts first, separated by commas. Overrides firecloud.join.seeds.",
+            "The addresses of members that the spare contacts first, separated by commas. Overrides firecloud.join.seeds.",
         HelpName = "host:port",
     };
 

@@ -29,7 +29,7 @@ internal static class MetricList
     public static string FormatRow(string name, string type, string description, string exposition)
     {
         var series = $"{name}(_bucket|_count|_sum)?";
-        var isStable = Regex.IsMatch(Shipped, $@"\b{series}\b") && !Regex.IsMatch(name, "^firecloud_(cell|balancer)_");
+        var isStable = Regex.IsMatch(Shipped, $@"\b{series}\b");
         var labels = Regex
             .Matches(exposition, $@"(?<=^{series}\{{(.*"",)?)\w+(?=="")", RegexOptions.Multiline)
             .Select(label => label.Value)

@@ -151,7 +151,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
 
             This page is generated from a node's `/metrics` endpoint by `{nameof(WebServerTests)}`. Do not edit it.
             [Metrics](metrics.md) describes how to collect and interpret the metrics.
-            The metrics that the shipped alerts and dashboard use are [stable](compatibility.md), except those of cells.
+            The metrics that the shipped alerts and dashboard use are [stable](compatibility.md).
 
             | Metric | Type | Stable | Labels | Description |
             | --- | --- | --- | --- | --- |

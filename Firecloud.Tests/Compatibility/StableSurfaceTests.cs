@@ -35,8 +35,7 @@ public sealed class StableSurfaceTests
     public void Version_in_a_file_matches_the_build(string file, string pattern = @"Include=""Firecloud\S+ Version=""([^""]+)") =>
         Assert.Equal(NodeContext.ProgramVersion, Assert.Single(Find(Read(file), pattern, "$1").Distinct()));
 
-    // Reads most names from the documentation. Other tests ensure that those pages match the code. Experimental names are
-    // omitted, so the list of stable names cannot contain one.
+    // Reads most names from the documentation. Other tests ensure that those pages match the code.
     private static List<string> GetCurrentNames()
     {
         List<string> names =
@@ -49,13 +48,11 @@ public sealed class StableSurfaceTests
         ];
         var settings = Read("docs/reference/configuration.md").Split("## Advanced settings")[0];
         foreach (var table in settings.Split("| Setting in `").Skip(1))
-            names.AddRange(Find(table, @"^\| `([^`]+)`(?!.*\| Experimental\.)", $"setting {table.Split('`')[0]}.$1"));
+            names.AddRange(Find(table, @"^\| `([^`]+)`", $"setting {table.Split('`')[0]}.$1"));
         foreach (var section in Read("docs/reference/cli-commands.md").Split("\n## firecloud ").Skip(1))
         {
-            if (section.Contains("\n\nExperimental.", StringComparison.Ordinal))
-                continue;
             var command = $"command {section.Split('\n')[0]}";
-            names.AddRange([command, .. Find(section, @"`(--[\w-]+)(?=[ `])(?!.*\| Experimental\.)", $"{command} $1")]);
+            names.AddRange([command, .. Find(section, @"`(--[\w-]+)(?=[ `])", $"{command} $1")]);
         }
         return names;
     }
@@ -64,7 +61,7 @@ public sealed class StableSurfaceTests
         type.Kind == JsonTypeInfoKind.Enumerable
             ? GetFieldNames(type.Options.GetTypeInfo(type.ElementType!), prefix)
             : type
-                .Properties.Where(field => field.Name != "scaleOut" && field.Get is not null)
+                .Properties.Where(field => field.Name != "controlPlane" && field.Get is not null)
                 .SelectMany(field =>
                     GetFieldNames(type.Options.GetTypeInfo(field.PropertyType), $"{prefix}{field.Name}.")
                         .Prepend(prefix + field.Name)

@@ -39,7 +39,7 @@ internal static class BackupCommands
         };
         var partial = new Option<bool>("--partial")
         {
-            Description = "Experimental. If a cell is unavailable, save the other cells and mark the file as partial.",
+            Description = "If a cell is unavailable, save the other cells and mark the file as partial.",
         };
         var command = CreateCommand("backup", "Back up all keys of a running cluster to a file.", target, keep, partial);
         command.Subcommands.Add(CreateVerifyCommand());

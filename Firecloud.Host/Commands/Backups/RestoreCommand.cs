@@ -31,14 +31,14 @@ internal static class RestoreCommand
     private static readonly Option<bool> Resume = new("--resume") { Description = "Complete an interrupted restore of FILE." };
     private static readonly Option<int?> Cell = new("--cell")
     {
-        Description = "Experimental. Restore only the shards of this cell, which must have lost its data, and resume it.",
+        Description = "Restore only the shards of this cell, which must have lost its data, and resume it.",
         HelpName = "CELL",
     };
     private static readonly Option<bool> OtherCluster = new("--other-cluster")
     {
-        Description = "Experimental. With --cell, accept a backup of another cluster.",
+        Description = "With --cell, accept a backup of another cluster.",
     };
-    private static readonly Option<bool> Partial = new("--partial") { Description = "Experimental. Accept a partial backup." };
+    private static readonly Option<bool> Partial = new("--partial") { Description = "Accept a partial backup." };
     private static readonly Option<bool> Skip = MigrationCommands.Skip;
     private static readonly Option<bool> IgnoreVersions = MigrationCommands.IgnoreVersions;
 

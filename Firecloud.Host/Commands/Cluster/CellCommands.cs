@@ -37,10 +37,7 @@ internal static class CellCommands
         };
         var mode = ChoiceArgument.Create("MODE", "The new mode", [.. Modes.Keys]);
         Option[] changeOptions = [MemberCommands.DryRun, MemberCommands.NoWait, ChangeTracker.WaitOption];
-        return new Command(
-            "cell",
-            "Experimental. List, add or remove cells, which are groups of nodes that store part of the keys."
-        )
+        return new Command("cell", "List, add or remove cells, which are groups of nodes that store part of the keys.")
         {
             Define(
                 "list",
@@ -100,7 +97,7 @@ internal static class CellCommands
             Func<ParseResult, CellCommandRun, Task<int>> action
         )
         {
-            var command = new Command(name, $"Experimental. {description}");
+            var command = new Command(name, description);
             if (argument is not null)
                 command.Arguments.Add(argument);
             foreach (var option in (Option[])[nodes, json, .. options])

@@ -33,7 +33,7 @@ internal sealed class MemberCommands(Option<string[]> nodesOption, Option<bool> 
 
     private static readonly Option<int?> Cell = new("--cell")
     {
-        Description = "Experimental. The number of the cell. The default is the cell of the named member.",
+        Description = "The number of the cell. The default is the cell of the named member.",
         HelpName = "N",
     };
 
