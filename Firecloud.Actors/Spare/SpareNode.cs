@@ -9,6 +9,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 
 namespace Firecloud.Actors.Spare;
 
@@ -68,6 +69,7 @@ internal sealed class SpareNode : IAsyncDisposable
         _directory = new SpareDirectory(_settings.Storage);
         var assignment = _directory.DiscardIfForeign(_directory.Load(), _settings.Address);
         _system = AkkaOverUdp.CreateSystem("firecloud-spare", PollingConfig.WithFallback(config));
+        PeerDirectory.For(_system).AreOutagesRoutine = true; // The poller closes its sessions, and reports its own failures.
         _log = Logging.GetLogger(_system, "spare");
         _queries = new NodeQueries(_system, NodeSystemName);
         try

@@ -167,5 +167,6 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
 
     // Client disconnects are routine, because every CLI command connects as a short-lived client.
     private bool IsOutageRoutine(Address peer) =>
-        settings.Members.Count > 0 && !settings.Members.Contains($"{peer.Host}:{peer.Port}");
+        PeerDirectory.For(system).AreOutagesRoutine
+        || (settings.Members.Count > 0 && !settings.Members.Contains($"{peer.Host}:{peer.Port}"));
 }

@@ -94,6 +94,9 @@ internal sealed class PeerDirectory
     /// <summary>Gets or sets whether the transport is rarely used, as in an idle client, and needs fewer keep-alives.</summary>
     public bool IsIdle { get; set; }
 
+    /// <summary>Gets or sets whether an unreachable peer is logged as information instead of as a warning.</summary>
+    public bool AreOutagesRoutine { get; set; }
+
     /// <summary>Gets or sets the members of other cells, whose idle sessions share a constant rate of keep-alives.</summary>
     public IReadOnlySet<(string Host, int Port)> OtherCellMembers { get; set; } = new HashSet<(string, int)>();
 
