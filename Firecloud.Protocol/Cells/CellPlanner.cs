@@ -57,7 +57,7 @@ internal static class CellPlanner
         return FindCriticalZone(members) is { } zone && !isForced
             ? Refuse(
                 $"Zone '{zone}' would hold a quorum of the new cell, so the cell would stop if that zone failed. "
-                    + "Provide spares in at least three zones, with the master alone in its zone, or use --force to continue anyway."
+                    + "Provide spares in at least three zones, with the master alone in its zone, or run 'firecloud cell add --force'."
             )
             : new CellPlan([.. members.Select(member => member.Address)], null);
     }

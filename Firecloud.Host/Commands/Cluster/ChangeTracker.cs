@@ -236,6 +236,6 @@ internal static class ChangeTracker
 
     private static FirecloudOutcomeUnknownException CreateIncompleteException(string reason, string lastState) =>
         new(
-            $"{reason} (last state: {lastState.TrimEnd('.')}). The change was accepted and may still complete. Run 'firecloud status' to check."
+            $"{reason} (last state: {lastState.TrimEnd('.')}). The change may still complete. Run 'firecloud status' to check."
         );
 }
