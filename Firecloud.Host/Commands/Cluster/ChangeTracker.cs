@@ -235,7 +235,5 @@ internal static class ChangeTracker
     }
 
     private static FirecloudOutcomeUnknownException CreateIncompleteException(string reason, string lastState) =>
-        new(
-            $"{reason} (last state: {lastState.TrimEnd('.')}). The change may still complete. Run 'firecloud status' to check."
-        );
+        new($"{reason} (last state: {lastState.TrimEnd('.')}). The change may still complete. Run 'firecloud status' to check.");
 }
