@@ -103,6 +103,10 @@ public abstract class ConversationTestKit : TestKit
         ];
         _node.SetPeerResolver(_ => peers);
         _actor = ActorOfAsTestActorRef<TActor>(props(_node), Parent.Ref);
+        // Akka watches each subscriber of the event stream from another thread, which could then run the test's messages too.
+        var identities = CreateTestProbe();
+        Sys.ActorSelection("/system/EventStreamUnsubscriber-*").Tell(new Identify(null), identities);
+        identities.ExpectMsg<ActorIdentity>(identity => identity.Subject is not null);
         SetReachable(0, 1, 2, 3);
     }
 
