@@ -75,6 +75,9 @@ internal static class Libc
     public static extern int access(byte[] path, int mode);
 
     [DllImport("libc"), DefaultDllImportSearchPaths(SearchPath)]
+    public static extern int unlink(byte[] path);
+
+    [DllImport("libc"), DefaultDllImportSearchPaths(SearchPath)]
     public static extern int poll(ref PollRequest request, nuint count, int timeoutMs);
 
     [DllImport("libc"), DefaultDllImportSearchPaths(SearchPath)]

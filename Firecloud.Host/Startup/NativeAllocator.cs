@@ -12,6 +12,9 @@ internal static class NativeAllocator
 {
     private const string ArenaVariable = "MALLOC_ARENA_MAX";
 
+    /// <summary>The index of <c>starttime</c> among the fields after the program name in proc_pid_stat(5).</summary>
+    private const int StartTimeIndex = 19;
+
     /// <summary>
     /// Executes the program again in the same process, unless the number of arenas is already set. mallopt would come too late,
     /// because the threads of the runtime have created their arenas. If the execution fails, this method returns.
@@ -24,14 +27,19 @@ internal static class NativeAllocator
             || Environment.ProcessPath is not { } program
         )
             return;
-        // The new runtime creates its diagnostics socket under the same name.
-        if (Directory.Exists(Path.GetTempPath()))
-            Array.ForEach(
-                Directory.GetFiles(Path.GetTempPath(), $"dotnet-diagnostic-{Environment.ProcessId}-*-socket"),
-                File.Delete
-            );
+        // The new runtime creates its diagnostics socket under the same name. The socket may not exist, so errors are ignored.
+        _ = Libc.unlink(Libc.ToCString(GetDiagnosticsSocketPath()));
         var arguments = File.ReadAllText("/proc/self/cmdline").Split('\0')[..^1];
         if (Libc.setenv(Libc.ToCString(ArenaVariable), Libc.ToCString("1"), overwrite: 0) == 0)
             _ = Libc.execv(Libc.ToCString(program), [.. arguments.Select(Marshal.StringToCoTaskMemUTF8), 0]);
+    }
+
+    // The name includes the start time of the process, because killed processes with the same ID leave their sockets behind.
+    private static string GetDiagnosticsSocketPath()
+    {
+        var stat = File.ReadAllText("/proc/self/stat");
+        var fieldsAfterName = stat[(stat.LastIndexOf(')') + 2)..].Split(' ');
+        var startTime = fieldsAfterName[StartTimeIndex];
+        return Path.Combine(Path.GetTempPath(), $"dotnet-diagnostic-{Environment.ProcessId}-{startTime}-socket");
     }
 }
