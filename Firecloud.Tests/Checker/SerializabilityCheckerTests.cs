@@ -64,6 +64,13 @@ public sealed class SerializabilityCheckerTests
             HistoryTransaction.Of(Operation.Put(0, "a", "1") with { Call = 2 }),
             Done(3, 4, Read("b", "2")),
         ],
+        ["unknown put restores a value that an unknown transaction overwrote"] =
+        [
+            Done(1, 2, Write("b", "1")),
+            Unknown(3, Write("a", "1"), Write("b", "2")),
+            Unknown(3, Write("b", "1")),
+            Done(4, 5, Read("a", "1"), Read("b", "1")),
+        ],
         ["pipeline with another client in between"] =
         [
             .. Pipeline(0, Done(1, 9, Write("a", "1")), Done(1, 9, Read("a", "2"))),
@@ -192,6 +199,24 @@ public sealed class SerializabilityCheckerTests
     }
 
     [Fact]
+    public void Checker_tries_equal_unknown_increments_in_one_order_only()
+    {
+        var unknown = Enumerable.Range(0, 30).Select(_ => UnknownIncrement("a", 1));
+        HistoryTransaction[] history = [.. unknown, Done(3, 4, Read("a", "20"))];
+
+        Assert.Equal(Verdict.Ok, SerializabilityChecker.Check(history, maxSteps: 10_000).Verdict);
+    }
+
+    [Fact]
+    public void Checker_ignores_the_unknown_increments_of_a_key_that_already_has_the_value_that_was_read()
+    {
+        var unknown = Enumerable.Range(1, 30).Select(delta => UnknownIncrement(delta <= 6 ? "a" : "b", delta));
+        HistoryTransaction[] history = [.. unknown, Done(3, 4, Read("a", "21"), Read("b", null))];
+
+        Assert.Equal(Verdict.Ok, SerializabilityChecker.Check(history, maxSteps: 10_000).Verdict);
+    }
+
+    [Fact]
     public void Checker_agrees_with_the_linearizability_checker_when_every_transaction_has_one_operation()
     {
         var (random, valid) = (new Random(1), 0);
@@ -256,6 +281,8 @@ public sealed class SerializabilityCheckerTests
     private static Operation Read(string key, string? value) => Operation.Get(0, key).At(0, 0, Response.Read(value));
 
     private static Operation Write(string key, string value) => Operation.Put(0, key, value).At(0, 0, Response.Written());
+
+    private static HistoryTransaction UnknownIncrement(string key, long delta) => Unknown(1, Operation.Increment(0, key, delta));
 
     private static HistoryTransaction Done(long call, long @return, params Operation[] operations) =>
         new(operations, Outcome.Done, call, @return);

@@ -15,6 +15,9 @@ namespace Firecloud.TestSupport.Checker;
 /// <summary>Checks histories of transactions and single-key operations for strict serializability.</summary>
 public sealed class SerializabilityChecker
 {
+    /// <summary>The number of comparisons with earlier visits that take about as long as one search step.</summary>
+    private const int ComparisonsPerStep = 16;
+
     private readonly RegisterModel _model = new(useVersions: true);
     private readonly Dictionary<string, int> _keyIndexes = [];
 
@@ -113,6 +116,7 @@ public sealed class SerializabilityChecker
 
     // Returns the unknown-outcome transactions that may have to precede a completed one, because a chain of shared keys or
     // connections leads to it. All others can equally take effect later, or not at all if a put would overwrite them.
+    // A key that already has the value that the completed transaction read needs no change, unless another change affects it.
     private List<int> FindRelevantUnknown(int index, Position position, BigInteger usedUnknown, long latestCall)
     {
         var available = Enumerable
@@ -123,11 +127,13 @@ public sealed class SerializabilityChecker
         var (usedKeys, readKeys, relevant) = (new HashSet<string>(), new HashSet<string>(), new List<int>());
         var predecessors = BigInteger.Zero;
         Include(_done[index], _programOrder.OfDone[index]);
+        var matchingKeys = GetMatchingKeys(_done[index], position);
         while (available.FindIndex(IsRelevant) is >= 0 and var found)
         {
             relevant.Add(available[found]);
             available.RemoveAt(found);
             Include(_unknown[relevant[^1]], _programOrder.OfUnknown[relevant[^1]]);
+            matchingKeys.ExceptWith(_unknown[relevant[^1]].Operations.Select(o => o.Key));
         }
         return relevant;
 
@@ -144,10 +150,20 @@ public sealed class SerializabilityChecker
             Contains(predecessors, i)
             || (
                 _unknown[i].Operations is [var only]
-                    ? readKeys.Contains(only.Key)
+                    ? readKeys.Contains(only.Key) && !matchingKeys.Contains(only.Key)
                     : _unknown[i].Operations.Any(o => usedKeys.Contains(o.Key))
             );
     }
+
+    // Returns the keys for which the transaction has revealed the value that it found, if the position has that value.
+    private HashSet<string> GetMatchingKeys(HistoryTransaction transaction, Position position) =>
+        [
+            .. transaction
+                .Operations.DistinctBy(o => o.Key)
+                .Where(o => o is { Kind: OperationKind.Get, Response.ValueKnown: true } or { Response.Number: not null })
+                .Where(o => _model.TryStep(o, GetState(position, o), out _))
+                .Select(o => o.Key),
+        ];
 
     // Returns the positions to which the given unknown-outcome transactions can lead. The search is breadth-first, so that it
     // does not extend a sequence if a part of that sequence has the same effect.
@@ -177,12 +193,26 @@ public sealed class SerializabilityChecker
         }
     }
 
-    // Returns true if another expiration can replace one that matches any value, which then remains available for any later use.
-    private bool IsSubstitute(int other, int index, Position position) =>
-        _unknown[index] is { Connection: null, Operations: [{ Kind: OperationKind.Expire, Expected: null } any] }
-        && _unknown[other] is { Connection: null, Operations: [{ Kind: OperationKind.Expire } substitute] }
-        && substitute.Key == any.Key
-        && (substitute.Expected is null ? other < index : substitute.Expected == position.Keys[_keyIndexes[any.Key]].Value);
+    // Returns true if another unknown-outcome operation has the same effect, so that the given one can be kept for later.
+    private bool IsSubstitute(int other, int index, Position position)
+    {
+        if (
+            _unknown[index] is not { Connection: null, Operations: [var original] }
+            || _unknown[other] is not { Connection: null, Operations: [var substitute] }
+            || substitute.Key != original.Key
+            || substitute.Kind != original.Kind
+        )
+            return false;
+        return original switch
+        {
+            { Kind: OperationKind.Increment } => substitute.Delta == original.Delta && other < index,
+            { Kind: OperationKind.Expire, Expected: null } when substitute.Expected is null => other < index,
+            { Kind: OperationKind.Expire, Expected: null } => substitute.Expected == GetState(position, original).Value,
+            _ => false,
+        };
+    }
+
+    private RegisterState GetState(Position position, Operation operation) => position.Keys[_keyIndexes[operation.Key]];
 
     private static bool AreOrdered(Predecessors predecessors, Position position) =>
         predecessors.LastDone < 0 || Contains(position.Ordered, predecessors.LastDone);
@@ -194,17 +224,18 @@ public sealed class SerializabilityChecker
     // Without this check, a write that is ordered too early is retracted only after all orders of its successors have failed.
     private bool LosesValue(HistoryTransaction transaction, Position before, Position after, BigInteger usedUnknown) =>
         transaction.Operations.Any(operation =>
-            before.Keys[_keyIndexes[operation.Key]].Value is { } value
-            && after.Keys[_keyIndexes[operation.Key]].Value != value
+            GetState(before, operation).Value is { } value
+            && GetState(after, operation).Value != value
             && _observed.IsLost(operation.Key, value, after.Ordered, usedUnknown)
         );
 
     // Records a visit to a search position. Returns false if the visit is redundant, because an earlier visit had at least the
     // same unknown-outcome transactions still available.
-    private static bool TryVisit(Dictionary<Position, List<BigInteger>> visited, Position position, BigInteger usedUnknown)
+    private bool TryVisit(Dictionary<Position, List<BigInteger>> visited, Position position, BigInteger usedUnknown)
     {
         if (!visited.TryGetValue(position, out var visits))
             visited.Add(position, visits = []);
+        _steps += visits.Count / ComparisonsPerStep;
         if (visits.Exists(earlier => (earlier & usedUnknown) == earlier))
             return false;
         visits.RemoveAll(earlier => (earlier & usedUnknown) == usedUnknown);
