@@ -14,6 +14,8 @@ internal static class SimulationProgram
 {
     private const int MaxReports = 5;
 
+    private static readonly TimeSpan ProgressInterval = TimeSpan.FromSeconds(10);
+
     public static int Run(string[] args)
     {
         try
@@ -93,30 +95,14 @@ internal static class SimulationProgram
     private static int Search(Mutant mutant, Swarm? swarm, ulong first, long runs, TimeSpan time)
     {
         var stopwatch = Stopwatch.StartNew();
-        var (started, failed, events, lastReportTime) = (0L, 0L, 0L, TimeSpan.Zero);
+        var (started, finished, failed, events) = (0L, 0L, 0L, 0L);
+        var startTimes = new ConcurrentDictionary<ulong, TimeSpan>();
         var (coverage, moves, traces) = (new TransactionCoverage(), 0L, 0ul);
         Console.WriteLine($"Running seeds starting at {first} on {Environment.ProcessorCount} cores.");
-        Parallel.For(0, Environment.ProcessorCount, core =>
-        {
-            while (stopwatch.Elapsed < time)
-            {
-                var number = Interlocked.Increment(ref started) - 1;
-                if (number >= runs)
-                    break;
-                var result = mutant.Run(first + (ulong)number, swarm);
-                Interlocked.Add(ref events, result.Simulation.EventCount);
-                Interlocked.Add(ref traces, result.Simulation.TraceHash);
-                coverage.Add(result.Simulation);
-                Interlocked.Add(ref moves, result.Simulation.Cells?.Invariants.MoveCount ?? 0);
-                if (!result.IsOk && Interlocked.Increment(ref failed) <= MaxReports)
-                    Console.WriteLine(result.Report());
-                if (core != 0 || stopwatch.Elapsed - lastReportTime < TimeSpan.FromSeconds(10))
-                    continue;
-                lastReportTime = stopwatch.Elapsed;
-                ReportProgress(number + 1);
-            }
-        });
-        ReportProgress(Math.Min(started, runs));
+        var search = Task.Run(() => Parallel.For(0, Environment.ProcessorCount, _ => RunSeeds()));
+        while (!search.Wait(ProgressInterval))
+            ReportProgress();
+        ReportProgress();
         if (coverage.Counts.Count > 0)
             Console.WriteLine($"Transactions: {coverage}");
         if (moves > 0)
@@ -124,10 +110,39 @@ internal static class SimulationProgram
         Console.WriteLine($"Sum of traces: {traces:x16}");
         return failed == 0 ? 0 : 1;
 
-        void ReportProgress(long done) =>
+        void RunSeeds()
+        {
+            while (stopwatch.Elapsed < time)
+            {
+                var number = Interlocked.Increment(ref started) - 1;
+                if (number >= runs)
+                    break;
+                var seed = first + (ulong)number;
+                startTimes[seed] = stopwatch.Elapsed;
+                var result = mutant.Run(seed, swarm);
+                startTimes.TryRemove(seed, out _);
+                Interlocked.Increment(ref finished);
+                Interlocked.Add(ref events, result.Simulation.EventCount);
+                Interlocked.Add(ref traces, result.Simulation.TraceHash);
+                coverage.Add(result.Simulation);
+                Interlocked.Add(ref moves, result.Simulation.Cells?.Invariants.MoveCount ?? 0);
+                if (!result.IsOk && Interlocked.Increment(ref failed) <= MaxReports)
+                    Console.WriteLine(result.Report());
+            }
+        }
+
+        void ReportProgress()
+        {
             Console.WriteLine(
-                $"{done} runs, {done / stopwatch.Elapsed.TotalSeconds:f0} per second, {events / Math.Max(1, done)} events each, {failed} failed, {Environment.CpuUsage.TotalTime.TotalMilliseconds / Math.Max(1, done):f2} ms of CPU time each"
+                $"{finished} runs, {finished / stopwatch.Elapsed.TotalSeconds:f0} per second, {events / Math.Max(1, finished)} events each, {failed} failed, {Environment.CpuUsage.TotalTime.TotalMilliseconds / Math.Max(1, finished):f2} ms of CPU time each"
             );
+            foreach (var (seed, startTime) in startTimes)
+            {
+                var duration = stopwatch.Elapsed - startTime;
+                if (duration > ProgressInterval)
+                    Console.WriteLine($"Seed {seed} has been running for {duration.TotalSeconds:f0} s.");
+            }
+        }
     }
 
     private static IReadOnlyList<Mutant> SelectMutants(Mutant named, string[] args) =>
