@@ -67,7 +67,8 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
     /// <param name="isUrgent">True if the reserve has no budget for values, so that no garbage is tolerated.</param>
     public void Poll(long headroomBytes, bool isUrgent)
     {
-        // Assuming the maximum size leaves more of a full disk to flushes.
+        // On a full disk, assume that every blob file has the maximum size. Fewer files are then rewritten at a time, which
+        // leaves more free space for flushes.
         var fileSizes = directory.Space.IsFull
             ? Enumerable.Repeat<long>(RocksTuning.BlobFileBytes, int.MaxValue)
             : directory.GetBlobFileSizes();

@@ -21,8 +21,9 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     // while a snapshot kept them alive.
     private const byte IncludeLastLevel = 3;
 
-    // Unless space is low, a compaction and its pause last this many times as long as the compaction alone. The
-    // estimate of the garbage includes much that RocksDB has already dropped, such as the versions of a hot key.
+    // Unless disk space is low, the interval between compactions is at least this multiple of the last compaction's duration. The
+    // throttle is needed because the garbage estimate includes data that RocksDB has already dropped, such as old versions of a
+    // hot key.
     private const int IntervalFactor = 5;
 
     private static readonly TimeSpan RetryInterval = TimeSpan.FromSeconds(5);

@@ -37,7 +37,8 @@ public static partial class AkkaOverUdp
     public static ActorSystem CreateSystem(string name, Config config)
     {
         var filter = new LogFilterBuilder().ExcludeMessageRegex(OutageMessage()).Build();
-        // Each peer has two timers for system messages, which would wake an idle process for nothing.
+        // If system messages are disabled, slow down Akka's two per-peer timers for them, which would needlessly wake an idle
+        // process.
         if (!config.GetBoolean($"{UdpSettings.Section}.advanced.system-messages", true))
             config = SlowSystemMessageTimers.WithFallback(config);
         try

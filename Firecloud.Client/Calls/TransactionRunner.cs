@@ -125,7 +125,9 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             );
     }
 
-    /// <summary>Returns the <see cref="SnapshotRead"/> of several keys, or null if they must be read in another way.</summary>
+    /// <summary>
+    /// Creates a <see cref="SnapshotRead"/> for several keys. Returns null if a snapshot read cannot be used for these keys.
+    /// </summary>
     public Operation? TryCreateSnapshotRead(Key[] keys) =>
         keys.Length > 1 && connection.Store.Limits is not null && keys.All(key => Validate(key, mayWrite: false) is null)
             ? SnapshotRead.TryCreate(keys, Context.MultiCellMap)

@@ -329,7 +329,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private void Rediscover(CellLink home)
     {
         _seeds.Discover(node => home.Reachable.Any(m => home.Members[m].HasSameAddress(node)), Self);
-        // A member's size limits also change when another member restarts, which this client may not notice.
+        // Request the configuration again, because the cluster's size limits can change when any member restarts, and this client
+        // may not notice the restart.
         if (!home.Serving.IsEmpty)
             Send(home.Members[home.Serving.First()], new ConfigurationRequest());
     }

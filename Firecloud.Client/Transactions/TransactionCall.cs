@@ -35,7 +35,10 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
     public async Task<OperationResult> ReadAsync(Key key) =>
         ThrowIfFailed(await SendAsync(key, ClientOperations.Get).ConfigureAwait(false));
 
-    /// <summary>Reads keys with one snapshot read, and throws if that fails. Returns false if they need a transaction.</summary>
+    /// <summary>
+    /// Reads the keys with a single snapshot read, and throws if the read fails. Returns false if the keys must be read in a
+    /// transaction instead.
+    /// </summary>
     public async Task<bool> TryReadAsync(TransactionKey[] keys)
     {
         if (store.Transactions.TryCreateSnapshotRead(Array.ConvertAll(keys, key => key.Key)) is not { } read)

@@ -122,7 +122,8 @@ internal static class ClusterChecks
         );
     }
 
-    // A node without a cluster lists the members in its settings, which lack all later membership changes.
+    // Returns true if the node's member list can be trusted. A node that has not joined a cluster reports the members from its
+    // settings, which do not reflect later membership changes.
     private static bool KnowsMembers(NodeProbeResult node) => node.Status!.Cluster is not null;
 
     private static Finding DescribeUnresponsiveNode(NodeProbeResult node, List<NodeProbeResult> responding) =>

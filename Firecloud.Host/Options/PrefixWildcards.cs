@@ -4,15 +4,15 @@ using System.CommandLine.Parsing;
 namespace Firecloud.Host.Options;
 
 /// <summary>
-/// Reports a prefix that ends with an asterisk, as in the output of <c>usage</c>. The asterisk is not removed, because a key can
-/// contain one, and the shorter prefix would select more keys.
+/// Warns about a key prefix that ends with an asterisk, which the user probably meant as a wildcard. The asterisk is not removed
+/// automatically, because keys can contain asterisks, and the shorter prefix would match more keys.
 /// </summary>
 internal static class PrefixWildcards
 {
-    /// <summary>Returns the warning for the prefix on a command line, or null.</summary>
+    /// <summary>Returns a warning if the key prefix on the command line ends with an asterisk, and otherwise null.</summary>
     public static string? GetWarning(ParseResult parsed)
     {
-        // These commands handle the asterisk themselves.
+        // Skip the commands that handle a trailing asterisk themselves.
         if (parsed.CommandResult.Command.Name is "usage" or "delete-prefix")
             return null;
         var result = parsed.CommandResult.Children.FirstOrDefault(child =>
@@ -21,7 +21,7 @@ internal static class PrefixWildcards
         return result?.Tokens is [{ Value: var prefix }] && prefix.EndsWith('*') ? Explain(prefix) : null;
     }
 
-    /// <summary>Fails a command whose prefix ends with an asterisk and has matched no keys.</summary>
+    /// <summary>Throws if the prefix ends with an asterisk and did not match any keys.</summary>
     /// <exception cref="BadInputException">The asterisk was probably meant as a wildcard.</exception>
     public static void ThrowIfUnmatched(string prefix, long keys)
     {

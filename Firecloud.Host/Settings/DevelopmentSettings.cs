@@ -2,7 +2,7 @@ using Akka.Configuration;
 
 namespace Firecloud.Host.Settings;
 
-/// <summary>The defaults of a development node, which uses less CPU time but detects failures later.</summary>
+/// <summary>The default settings for development nodes, which use less CPU time but detect failures more slowly.</summary>
 internal static class DevelopmentSettings
 {
     public static SettingsLayer Layer { get; } =

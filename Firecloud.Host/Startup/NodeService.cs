@@ -27,7 +27,7 @@ internal sealed class NodeService(
     private const int BlockingThreads = 4;
     private static readonly TimeSpan ControlPlaneDelay = TimeSpan.FromMinutes(1);
 
-    // The nodes of one process wake up together.
+    // All nodes in this process share one timer, which reduces the number of wake-ups.
     private static SharedTimer? _timer;
 
     private readonly ILogger _log = loggers.CreateLogger("node");

@@ -44,7 +44,8 @@ internal static class WarmUp
             Operation.Get,
             Operation.Delete(returnsOld: false),
         ];
-        // Even without a warm-up, one write waits for a quorum. Otherwise, several nodes would claim the Redis clients in turn.
+        // If the warm-up is disabled, still send one write, so that the node waits for a quorum before it reports readiness.
+        // Otherwise, Redis clients would be moved from one node to another during startup.
         foreach (var operation in isEnabled ? operations : operations[^1..])
         {
             while (

@@ -202,7 +202,7 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
             "-l",
             "console;verbosity=normal"
         );
-        info.Environment.Remove("VSTEST_DISABLE_STANDARD_OUTPUT_FORWARDING"); // A failure must show the logs of the nodes.
+        info.Environment.Remove("VSTEST_DISABLE_STANDARD_OUTPUT_FORWARDING"); // Show the node logs if the test fails.
         var run = await DotnetSdk.RunAsync(info);
         Assert.True(run.ExitCode == 0 && run.Output.Contains("Passed: 2", StringComparison.Ordinal), $"{run}");
     }

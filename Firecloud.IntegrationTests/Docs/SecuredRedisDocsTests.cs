@@ -9,12 +9,12 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Docs;
 
-/// <summary>Runs the Redis samples with TLS and the user "app" of docs/operations/deployment.md.</summary>
+/// <summary>Runs the Redis code samples with TLS and with the "app" user from docs/operations/deployment.md.</summary>
 [Trait("Category", "Extended")]
 public sealed class SecuredRedisDocsTests
 {
     [Fact]
-    public async Task Tls_sample_logs_in_and_Hangfire_runs_a_job_only_with_the_documented_prefix()
+    public async Task Hangfire_over_TLS_runs_a_job_only_with_the_documented_key_prefix()
     {
         using var pki = new TestPki();
         var (password, hash) = PasswordHash.Generate();

@@ -5,7 +5,10 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Docs;
 
-/// <summary>Runs the commands of "Undo a deletion" in docs/operations/runbook.md as the deployment guide's user.</summary>
+/// <summary>
+/// Runs the "Undo a deletion" commands from docs/operations/runbook.md with the permissions of the user that the deployment guide
+/// creates.
+/// </summary>
 [Trait("Category", "Extended")]
 public sealed class UndoDocsTests
 {

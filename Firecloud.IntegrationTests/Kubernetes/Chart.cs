@@ -14,10 +14,10 @@ internal sealed record Chart(string Yaml, IReadOnlyList<JsonNode> Resources)
 {
     public static string SourceDirectory { get; } = Path.Combine(Command.Root, "deploy", "chart");
 
-    /// <summary>Gets the specification of the pods of each cell.</summary>
+    /// <summary>Gets the pod spec of each StatefulSet. The chart has one StatefulSet per cell (replica group).</summary>
     public JsonNode[] Pods => [.. FindAll("StatefulSet").Select(set => set["spec"]!["template"]!["spec"]!)];
 
-    /// <summary>Returns the name of a pod. The members of all cells are numbered consecutively.</summary>
+    /// <summary>Returns the pod name of a member. Members are numbered consecutively across all cells (replica groups).</summary>
     public static string GetPodName(int member) =>
         member / PodCluster.Members is > 0 and var cell
             ? $"firecloud-cell-{(char)('a' + cell)}-{member % PodCluster.Members}"
@@ -25,7 +25,7 @@ internal sealed record Chart(string Yaml, IReadOnlyList<JsonNode> Resources)
 
     public static string GetHostName(int member) => $"{GetPodName(member)}.firecloud.default.svc.cluster.local";
 
-    /// <summary>Returns the containers of a pod's specification in the order in which they run.</summary>
+    /// <summary>Returns the init containers and the regular containers of a pod spec, in the order in which they run.</summary>
     public static JsonNode[] GetContainers(JsonNode pod) =>
         [.. (pod["initContainers"]?.AsArray() ?? []).Concat(pod["containers"]!.AsArray()).OfType<JsonNode>()];
 

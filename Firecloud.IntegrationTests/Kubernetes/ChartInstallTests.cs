@@ -82,7 +82,7 @@ public sealed class ChartInstallTests
     }
 
     [ConditionalFact(Needs.Helm, Needs.Kubernetes)]
-    public async Task Cells_follow_the_value_and_keep_their_pods_until_the_job_has_drained_them()
+    public async Task Chart_scales_to_the_configured_cell_count_and_deletes_pods_only_after_they_are_drained()
     {
         await using var kubernetes = new KubernetesServers();
         await kubernetes.WaitUntilReadyAsync();
@@ -103,7 +103,7 @@ public sealed class ChartInstallTests
         Assert.Equal(ClusterId, await GetAsync("configmap", "data.cluster-id"));
         var volumes = await GetAsync("pvc", "metadata.uid");
 
-        // No Job completes, as if the drain failed.
+        // Simulate a failed scale-down: the test never completes the Job that drains the removed cells.
         await RunHelmAsync(kubernetes, [.. upgrade, "--set=cells=1"]);
         var outdated = await GetJobPodAsync(kubernetes, cells: 1);
         await RunHelmAsync(kubernetes, "rollback", "db", "1");
@@ -144,7 +144,8 @@ public sealed class ChartInstallTests
         }
     }
 
-    // Runs kubectl as the containers of the Job do, and simulates the firecloud commands, which ChartTests runs.
+    // Simulates the Job that adds and removes cells. Its kubectl commands really run, but its firecloud commands are faked,
+    // because ChartTests covers them.
     private static async Task RunCellsJobAsync(KubernetesServers kubernetes, int cells)
     {
         using var tmp = new WorkDirectory();
@@ -227,7 +228,8 @@ public sealed class ChartInstallTests
         foreach (var pod in await ListAsync(kubernetes, "fieldSelector=spec.nodeName!="))
         {
             var name = $"pod/{pod["metadata"]!["name"]}";
-            // RunCellsJobAsync completes its Job, and a spare is not ready until that Job has assigned it.
+            // Leave the scaling Job and the pods of added cells pending. RunCellsJobAsync completes the Job, and those pods
+            // become ready only after the Job has added them to the cluster.
             var needsCellsJob = name.Contains("-cell", StringComparison.Ordinal);
             var status = $"{pod["spec"]!["restartPolicy"]}" == "Never" ? Succeeded : Ready;
             if (pod["metadata"]!["deletionTimestamp"] is not null)

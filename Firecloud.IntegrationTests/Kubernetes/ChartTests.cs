@@ -65,7 +65,7 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
     }
 
     [ConditionalFact(Needs.Helm, Needs.NetworkNamespaces, Needs.Mount)]
-    public async Task Job_adds_and_removes_a_cell_and_adds_it_again_with_the_same_volumes()
+    public async Task Scaling_job_can_add_a_cell_remove_it_and_add_it_again_with_the_same_volumes()
     {
         int[] added = [4, 5, 6, 7];
         _pods = await PodCluster.CreateAsync(await Chart.RenderAsync("--set=cells=2"));
@@ -80,7 +80,8 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
         await RunCellsJobAsync(2, "cell 2: active, serving, 128 shards");
         await AssertNothingIsLostAsync();
 
-        // The new cell 0 knows no other cell. It must neither start a second cluster nor let the Job delete the other cell.
+        // Delete all data of cell 0, so that it no longer knows about the other cell. The restarted nodes must not bootstrap a
+        // second cluster, and the Job must not delete the other cell.
         await Pods.KillAsync([.. AllMembers, .. added]);
         Array.ForEach(AllMembers, member => Directory.Delete(Pods.GetVolume($"data-firecloud-{member}"), recursive: true));
         await Pods.StartUnreadyAsync(AllMembers);
@@ -104,7 +105,8 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
         return chart.Find("Job")["spec"]!["template"]!["spec"]!;
     }
 
-    // ChartInstallTests runs the containers with kubectl. Here, only their effect on the ConfigMap is simulated.
+    // Runs the Job that adds and removes cells. Its kubectl containers are replaced by a simulated ConfigMap update, because
+    // ChartInstallTests covers them.
     private async Task RunCellsJobAsync(int cells, string expected)
     {
         var job = await RenderCellsJobAsync(cells);

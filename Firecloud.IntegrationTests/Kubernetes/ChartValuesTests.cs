@@ -42,7 +42,7 @@ public sealed class ChartValuesTests
     {
         var chart = await Chart.RenderAsync();
         var rules = chart.Find("NetworkPolicy")["spec"]!["ingress"]!.AsArray();
-        // Only the rule for the nodes opens the control port, as one of all UDP ports.
+        // Exclude the control port, which has no rule of its own. The node-to-node rule covers it by allowing all UDP ports.
         var ports = chart.Pods[0]["containers"]![0]!["ports"]!.AsArray().Where(p => $"{p!["name"]}" != "control");
         Assert.Equal(
             ports.Select(p => $"{p!["containerPort"]}/{p["protocol"]}").Append("/UDP").Order(),
@@ -65,12 +65,12 @@ public sealed class ChartValuesTests
     }
 
     [ConditionalFact(Needs.Helm)]
-    public async Task Only_the_job_may_delete_an_added_cell_and_adding_one_does_not_change_cell_0()
+    public async Task Chart_lets_only_the_scaling_job_delete_added_cells_and_leaves_the_first_cell_unchanged()
     {
         var charts = await Task.WhenAll(Chart.RenderAsync(), Chart.RenderAsync("--set=cells=16"));
 
         Assert.Empty(charts[0].FindAll("Role"));
-        // The selector is immutable, so it must remain that of version 1.0.0.
+        // A StatefulSet's selector is immutable, so it must stay the same as in chart version 1.0.0 for upgrades to work.
         Assert.Equal(
             """{"matchLabels":{"app.kubernetes.io/instance":"firecloud","app.kubernetes.io/name":"firecloud"}}""",
             charts[0].Find("StatefulSet")["spec"]!["selector"]!.ToJsonString()

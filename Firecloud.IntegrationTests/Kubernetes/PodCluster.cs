@@ -13,10 +13,10 @@ namespace Firecloud.IntegrationTests.Kubernetes;
 /// </summary>
 internal sealed class PodCluster : IAsyncDisposable
 {
-    /// <summary>The number of members of a cell.</summary>
+    /// <summary>The number of members in each cell (replica group).</summary>
     public const int Members = 4;
 
-    /// <summary>The zone of each member of a cell.</summary>
+    /// <summary>The availability zones of a cell's members, with one letter per member.</summary>
     public const string Zones = "abbc";
 
     private static readonly TimeSpan DnsDelay = TimeSpan.FromSeconds(8);
@@ -51,7 +51,7 @@ internal sealed class PodCluster : IAsyncDisposable
     /// <summary>Gets the end of the log of each member's latest pod.</summary>
     public string Logs => string.Join('\n', _pods.Select((pod, member) => $"Pod {member}:\n{pod.Process?.LogTail}"));
 
-    /// <summary>Returns the directory of a Secret, a ConfigMap or a volume claim.</summary>
+    /// <summary>Returns the local directory that simulates a Secret, a ConfigMap or a persistent volume claim.</summary>
     public string GetVolume(string name) => _directory.CreateSubdirectory(name);
 
     /// <summary>Returns the address that DNS has for a member.</summary>
@@ -68,7 +68,9 @@ internal sealed class PodCluster : IAsyncDisposable
             await Task.WhenAll(members.Select(member => WaitForProbeAsync(member, probe)));
     }
 
-    /// <summary>Creates pods, and waits only for their startup probes.</summary>
+    /// <summary>
+    /// Starts the pods of the given members, and waits for their startup probes but not for their readiness probes.
+    /// </summary>
     public async Task StartUnreadyAsync(params int[] members)
     {
         foreach (var member in members)
@@ -108,7 +110,7 @@ internal sealed class PodCluster : IAsyncDisposable
         Assert.True(run.ExitCode == 0, $"{run}");
     }
 
-    /// <summary>Runs one container of a pod's specification to completion.</summary>
+    /// <summary>Runs one container of a pod spec to completion.</summary>
     public Task<ProcessResult> RunContainerAsync(JsonNode pod, JsonNode container) =>
         Command.RunAsync(CreateCommand(pod, container, member: -1, JobSlot));
 

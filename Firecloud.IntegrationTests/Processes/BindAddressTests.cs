@@ -33,7 +33,7 @@ public sealed class BindAddressTests
     [Theory]
     [InlineData("127.0.0.1", "0")]
     [InlineData("*", "1")]
-    public async Task Node_serves_at_its_bind_address_with_or_without_IPv6(string host, string disablesIpv6)
+    public async Task Node_listens_on_its_bind_address_with_or_without_IPv6(string host, string disablesIpv6)
     {
         var port = FreePorts.Tcp(1)[0];
         _settings["AKKA__REMOTE__FIRECLOUD_UDP__BIND_HOSTNAME"] = "127.0.0.1";

@@ -46,7 +46,7 @@ public sealed class DevCommandTests
     }
 
     [Fact]
-    public async Task Dev_serves_with_one_node()
+    public async Task Dev_command_serves_requests_with_a_single_node()
     {
         await using var dev = ServerProcess.Start(Dev("--nodes", "1"));
         await WaitUntilReadyAsync(dev);

@@ -213,7 +213,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         if (responses.Any(response => response.IsError))
             throw new IOException(string.Join(", ", responses));
         Assert.Equal(0, responses[0].Items.Sum(balance => balance.IsNull ? 0 : balance.Number));
-        Assert.True(acknowledged == 0 || responses[1].Number >= acknowledged, "A pipeline has read a stale value.");
+        Assert.True(acknowledged == 0 || responses[1].Number >= acknowledged, "A pipelined read returned a stale value.");
     }
 
     private async Task LockAsync()

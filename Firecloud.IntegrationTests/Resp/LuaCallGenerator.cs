@@ -2,11 +2,13 @@ using System.Globalization;
 
 namespace Firecloud.IntegrationTests.Resp;
 
-/// <summary>Draws the calls of <see cref="LuaFuzzTests"/>. Each character of an argument stands for a byte.</summary>
-/// <remarks>Positions and counts stay within 32 bits, because Redis truncates some of them to that size.</remarks>
+/// <summary>
+/// Generates random Lua library calls for <see cref="LuaFuzzTests"/>. Arguments are binary strings, with one character per byte.
+/// </summary>
+/// <remarks>Generated positions and counts fit in 32 bits, because Redis truncates some of them to 32 bits.</remarks>
 internal sealed class LuaCallGenerator(Random random)
 {
-    // After a function, each letter selects the generator of one argument.
+    // Each entry has the form "function:letters", where each letter selects the random generator for one argument.
     private static readonly string[] Signatures =
     [
         .. """

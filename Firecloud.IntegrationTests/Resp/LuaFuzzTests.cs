@@ -1,5 +1,5 @@
-// A differential fuzzer for the libraries of Lua scripts. One driver script calls the functions with random arguments, many of
-// them invalid, and describes the results and the errors. Firecloud and redis-server must return the same descriptions.
+// A differential fuzzer for the Lua libraries. A driver script calls library functions with random and often invalid arguments,
+// and returns the results and errors as text. Firecloud and redis-server must return the same text.
 using System.Text;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -11,10 +11,9 @@ public sealed class LuaFuzzTests
 {
     private const int CallsPerScript = 200;
 
-    // ARGV holds the name of a function and its arguments, each after a letter for its type. Maps are unordered, so a large one
-    // is encoded and decoded again. Redis names a function in an error as the caller does, so the driver removes the name. It
-    // also removes the position of a bad argument, which depends on the C compiler, and the details of the errors of Lua and
-    // MessagePack.
+    // The Lua script that runs the calls in ARGV and returns each result as text. Each call is a function name followed by its
+    // arguments, which are prefixed with a type letter. The script removes implementation-specific details from error messages,
+    // such as function names and argument positions, so that the output of both servers can be compared.
     private const string Driver = """
         local function show(value, depth)
           if type(value) == 'number' then return value ~= value and 'nan' or string.format('%.17g', value) end
@@ -66,10 +65,10 @@ public sealed class LuaFuzzTests
         """;
 
     [ConditionalFact(Needs.Redis), Trait("Category", "Extended")]
-    public Task Libraries_give_the_results_of_Redis() => CompareAsync(seed: 1, calls: 20_000);
+    public Task Lua_libraries_return_the_same_results_as_Redis() => CompareAsync(seed: 1, calls: 20_000);
 
     [ConditionalFact(Needs.Redis), Trait("Category", "Soak")]
-    public Task Libraries_give_the_results_of_Redis_for_a_million_calls() => CompareAsync(Random.Shared.Next(), calls: 1_000_000);
+    public Task Lua_libraries_match_Redis_for_a_million_random_calls() => CompareAsync(Random.Shared.Next(), calls: 1_000_000);
 
     private static async Task CompareAsync(int seed, int calls)
     {

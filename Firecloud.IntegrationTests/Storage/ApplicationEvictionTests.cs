@@ -13,7 +13,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Storage;
 
-/// <summary>Overfills the caches of an ASP.NET Core application that is set up as the guides describe.</summary>
+/// <summary>Tests eviction by overfilling the caches of an ASP.NET Core application that is configured as documented.</summary>
 [Trait("Category", "Extended")]
 public sealed class ApplicationEvictionTests : IAsyncLifetime, IDisposable
 {
@@ -47,7 +47,7 @@ public sealed class ApplicationEvictionTests : IAsyncLifetime, IDisposable
     public void Dispose() => _http.Dispose();
 
     [Fact]
-    public async Task Sessions_and_tags_survive_when_caches_write_five_times_the_capacity_through_a_failover()
+    public async Task Sessions_and_output_cache_tags_survive_heavy_cache_eviction_and_a_failover()
     {
         var capacityBytes = 0L;
         await _cluster.UntilAsync(1, status => (capacityBytes = status.Store?.CapacityBytes ?? 0) > 0);
@@ -61,7 +61,7 @@ public sealed class ApplicationEvictionTests : IAsyncLifetime, IDisposable
         {
             await cache.SetAsync($"{i}", new byte[ValueBytes], expiration);
             await GetAsync($"/pages/{i}");
-            await GetAsync("/pages/0"); // This page stays in use, so it outlives the pages around it.
+            await GetAsync("/pages/0"); // Keep reading this page, so that it is not evicted.
             Assert.Equal($"{i % Users}", await GetAsync("/user", active[i % Users]));
             if (i == rounds / 2)
                 await _cluster.CrashAsync(0);
@@ -75,7 +75,7 @@ public sealed class ApplicationEvictionTests : IAsyncLifetime, IDisposable
 
     private async Task AssertTagInvalidatesAllPagesAsync(int lastPage)
     {
-        // The library stores and tags a page after its response, with commands whose results it ignores.
+        // Wait until the last page is tagged, because the output cache stores and tags a page asynchronously after the response.
         var database = _redis.GetDatabase();
         await Polling.UntilAsync(async () =>
             (await database.SortedSetRangeByRankAsync("output-cache:__MSOCT_pages")).Any(key =>
@@ -90,7 +90,7 @@ public sealed class ApplicationEvictionTests : IAsyncLifetime, IDisposable
 
         await _app.Services.GetRequiredService<IOutputCacheStore>().EvictByTagAsync("pages", CancellationToken.None);
 
-        await database.PingAsync(); // The deletions precede this command on the same connection.
+        await database.PingAsync(); // Wait for the deletions, which were sent earlier on the same connection.
         Assert.Empty(await client.KeysAsync(pages).ToListAsync());
         Assert.Equal('b', (await GetAsync("/pages/0"))[0]);
     }
@@ -126,7 +126,7 @@ public sealed class ApplicationEvictionTests : IAsyncLifetime, IDisposable
         });
     }
 
-    // Returns the session cookie.
+    // Logs in the user and returns the session cookie.
     private async Task<string> LogInAsync(int user)
     {
         using var response = await _http.GetAsync(_app.GetUrl($"/login/{user}"));

@@ -89,7 +89,7 @@ public sealed class EvictionTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Entries_that_any_node_has_read_survive_a_failover_and_the_return_of_the_master()
+    public async Task Recently_read_cache_entries_are_not_evicted_after_a_failover_or_a_failback()
     {
         _cluster = await InProcessCluster.StartAsync(settings: Settings);
         await _cluster.StartRespServerAsync(2);
@@ -135,7 +135,7 @@ public sealed class EvictionTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Restarted_member_learns_when_the_entries_were_used()
+    public async Task Restarted_member_receives_the_last_access_times_of_cache_entries()
     {
         _cluster = await InProcessCluster.StartAsync(settings: Settings);
         await _cluster.CrashAsync(0);
@@ -147,7 +147,7 @@ public sealed class EvictionTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Follower_that_is_short_of_space_evicts_nothing_until_a_quorum_needs_it()
+    public async Task Full_follower_triggers_eviction_only_when_it_is_needed_for_a_quorum()
     {
         _cluster = await InProcessCluster.StartAsync([1, 1, 1], $"{Settings}\nfirecloud.storage.memory-limit = 64 MiB");
         await _cluster.CrashAsync(2);
@@ -169,7 +169,7 @@ public sealed class EvictionTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Pages_and_their_tags_wait_for_an_eviction_that_lags()
+    public async Task Cache_writes_wait_instead_of_failing_when_eviction_falls_behind()
     {
         _cluster = await InProcessCluster.StartAsync([1], $"{Settings}\nfirecloud.storage.memory-limit = 64 MiB");
         await _cluster.StartRespServerAsync(0);
@@ -191,7 +191,7 @@ public sealed class EvictionTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Cache_writes_that_wait_do_not_delay_large_values_of_other_keys()
+    public async Task Cache_writes_that_wait_for_free_space_do_not_delay_large_reads_of_other_keys()
     {
         _cluster = await InProcessCluster.StartAsync([1], Settings);
         for (var i = 0; _cluster.Node(0).Space.Disk.HeadroomBytes > _cluster.Node(0).Space.CacheMarginBytes; i++)
@@ -224,7 +224,7 @@ public sealed class EvictionTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Eviction_is_visible_to_Redis_clients_of_every_node()
+    public async Task Eviction_is_reported_to_Redis_clients_on_every_node()
     {
         _cluster = await InProcessCluster.StartAsync(settings: Settings);
         await _cluster.StartRespServerAsync(1);

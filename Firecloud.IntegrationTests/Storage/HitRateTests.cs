@@ -8,7 +8,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Storage;
 
-/// <summary>Compares eviction with that of Redis, on keys whose popularity follows Zipf's law.</summary>
+/// <summary>Compares Firecloud's cache hit rate with Redis's, using keys whose popularity follows a Zipf distribution.</summary>
 [Trait("Category", "Extended")]
 public sealed class HitRateTests(ITestOutputHelper output)
 {
@@ -20,7 +20,7 @@ public sealed class HitRateTests(ITestOutputHelper output)
     private static readonly string Value = new('v', 5000);
 
     [ConditionalFact(Needs.Redis)]
-    public async Task Hit_rate_is_close_to_that_of_Redis_with_the_same_number_of_entries()
+    public async Task Cache_hit_rate_is_close_to_Redis_with_the_same_number_of_entries()
     {
         await using var cluster = await InProcessCluster.StartAsync(
             settings: """
@@ -39,7 +39,7 @@ public sealed class HitRateTests(ITestOutputHelper output)
             await redis.ExecuteAsync(CreateSet($"cache:{i}"));
         var usedBytes = Regex.Match(await redis.ExecuteAsync("INFO", "memory"), @"used_memory:(\d+)").Groups[1].Value;
         await redis.PipelineAsync(["FLUSHALL"], ["CONFIG", "SET", "maxmemory", usedBytes]);
-        // The clock of Redis's LRU has a resolution of one second, so the load must last much longer than that.
+        // Slow down the workload for Redis, because its LRU clock has a resolution of only one second.
         var (redisHitRate, redisEntries) = await RunAsync(redis, pause: TimeSpan.FromMilliseconds(5));
 
         output.WriteLine(
@@ -52,7 +52,7 @@ public sealed class HitRateTests(ITestOutputHelper output)
 
     private static string[] CreateSet(string key) => ["SET", key, Value, "EX", "3600"];
 
-    // Returns the hit rate and the mean number of entries in the second half of the load.
+    // Runs the workload, and returns the hit rate and the mean number of cached entries during its second half.
     private static async Task<(double HitRate, int Entries)> RunAsync(RespTestClient client, TimeSpan pause = default)
     {
         var total = 0.0;

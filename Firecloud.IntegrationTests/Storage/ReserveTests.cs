@@ -65,7 +65,8 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
               redis.call('XREADGROUP', 'GROUP', 'g', consumer, 'COUNT', 1, 'STREAMS', KEYS[1], '>')
             end
             """;
-        // A tier is a sixteenth of the reserve. It must exceed the write buffer, by which a flush changes the free space.
+        // Use a large disk reserve, because each class of writes gets only a sixteenth of it. That share must exceed the write
+        // buffer size, or a single flush could use it up.
         await StartFullAsync(onDisk, nodes == 1 ? [1] : [2, 1, 1, 1], reserveMebibytes: 24);
         await using var redis = await _cluster.ConnectAsync(nodes - 1);
         var random = new Random(1);

@@ -152,7 +152,7 @@ public sealed class PageTests : IAsyncLifetime
         await WaitForTextAsync(page, "#load-users", "default");
         await WaitForTextAsync(page, "#slow-requests", "report");
         var name = await page.Locator("#slow-requests .name").Filter(new() { HasText = "report" }).BoundingBoxAsync();
-        Assert.True(name!.Height < 25, "A long key must take one line.");
+        Assert.True(name!.Height < 25, "A long key must fit on one line.");
         await CaptureDesktopAndPhoneAsync(page, "load");
         await CaptureAndCheckAccessibilityAsync(page, "load");
     }

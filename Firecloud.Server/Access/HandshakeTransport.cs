@@ -18,7 +18,8 @@ internal sealed class HandshakeTransport(ConnectionContext context, HandshakeQue
     /// <summary>The name of the threads that run handshakes.</summary>
     public const string ThreadName = "tls-handshake";
 
-    // Decrypting more would delay the other clients of an event loop, above all if the input consists of many tiny records.
+    // Larger inputs are decrypted on the thread pool, because decrypting them on the event loop would delay other clients,
+    // especially if the input consists of many tiny TLS records.
     private const int MaxEventLoopBytes = 2048;
 
     private readonly PipeReader _input = context.Transport.Input;
@@ -31,7 +32,7 @@ internal sealed class HandshakeTransport(ConnectionContext context, HandshakeQue
 
     public PipeWriter Output { get; } = context.Transport.Output;
 
-    /// <summary>Gets or sets a value indicating whether the handshake has ended.</summary>
+    /// <summary>Gets or sets a value indicating whether the TLS handshake has completed.</summary>
     public bool IsEstablished { get; set; }
 
     public override ValueTask<ReadResult> ReadAsync(CancellationToken cancellationToken = default) =>

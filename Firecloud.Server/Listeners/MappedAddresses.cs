@@ -6,7 +6,10 @@ namespace Firecloud.Server.Listeners;
 /// <summary>Converts the IPv4-mapped addresses that a dual-mode socket reports, such as ::ffff:10.0.0.1, to IPv4.</summary>
 internal static class MappedAddresses
 {
-    /// <summary>Converts both endpoints of a new connection, before any rule or log uses them.</summary>
+    /// <summary>
+    /// Converts the local and remote endpoints of a new connection to IPv4 if they are IPv4-mapped. Call this method before the
+    /// endpoints are used for access checks or logging.
+    /// </summary>
     public static void Unmap(ConnectionContext context)
     {
         context.RemoteEndPoint = Unmap(context.RemoteEndPoint);

@@ -91,13 +91,18 @@ internal sealed class PeerDirectory
             Volatile.Write(ref _longestPauseUs, lateUs);
     }
 
-    /// <summary>Gets or sets whether the transport is rarely used, as in an idle client, and needs fewer keep-alives.</summary>
+    /// <summary>Gets or sets whether the transport is idle, in which case it sends keep-alives less often.</summary>
     public bool IsIdle { get; set; }
 
-    /// <summary>Gets or sets whether an unreachable peer is logged as information instead of as a warning.</summary>
+    /// <summary>
+    /// Gets or sets whether an unreachable peer is logged at the Information level instead of the Warning level.
+    /// </summary>
     public bool AreOutagesRoutine { get; set; }
 
-    /// <summary>Gets or sets the members of other cells, whose idle sessions share a constant rate of keep-alives.</summary>
+    /// <summary>
+    /// Gets or sets the addresses of the members of other cells (replica groups). Idle sessions to these members share a fixed
+    /// total keep-alive rate.
+    /// </summary>
     public IReadOnlySet<(string Host, int Port)> OtherCellMembers { get; set; } = new HashSet<(string, int)>();
 
     /// <summary>Returns the longest lateness of the timer thread since the previous call, in milliseconds.</summary>

@@ -6,7 +6,7 @@ namespace Firecloud.Transport.Runtime;
 /// <summary>Generates cryptographically random IDs, which are unpredictable and practically unique.</summary>
 internal static class RandomId
 {
-    // A call of the system's generator takes microseconds, whatever the number of bytes.
+    // IDs are generated in batches, because each call to the system's random number generator takes microseconds.
     private const int IdsPerCall = 32;
 
     [ThreadStatic]

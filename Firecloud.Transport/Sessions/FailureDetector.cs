@@ -226,7 +226,7 @@ internal sealed class Keepalive(long intervalUs, long nowUs)
 {
     private const int IdleFactor = 10;
 
-    // The number of sessions in a group up to which each of them has the full idle rate.
+    // If more than this many idle sessions share a keep-alive rate, each session's interval grows in proportion to their number.
     private const int FullRateSessions = 4;
 
     private long _lastUs = nowUs;
@@ -234,7 +234,9 @@ internal sealed class Keepalive(long intervalUs, long nowUs)
     /// <summary>Gets or sets whether keep-alives are sent at a tenth of the normal rate.</summary>
     public bool IsSlow { get; set; }
 
-    /// <summary>Gets or sets the number of sessions that share one rate of slow keep-alives, or 0 if it is not shared.</summary>
+    /// <summary>
+    /// Gets or sets the number of idle sessions that share a fixed total keep-alive rate, or 0 if this session has its own rate.
+    /// </summary>
     public int GroupSize { get; set; }
 
     /// <summary>Gets whether the next packet must contain a PING frame.</summary>

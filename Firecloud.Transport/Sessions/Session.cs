@@ -295,8 +295,8 @@ internal sealed class Session
     }
 
     /// <summary>
-    /// Saves timer wake-ups after an idle session has received a packet. The acknowledgement does not wait for data to carry it,
-    /// and the next keep-alive waits until the peer's is overdue.
+    /// Reduces timer wake-ups after an idle session receives a packet. The acknowledgement is sent without the usual delay, and
+    /// the next keep-alive is postponed until the peer's keep-alive is overdue.
     /// </summary>
     public void OnReceivedWhileIdle(long nowUs)
     {

@@ -16,7 +16,8 @@ using Firecloud.Transport.Runtime;
 namespace Firecloud.Transport.Sessions;
 
 /// <param name="capacityBytes">
-/// The maximum number of bytes that may be queued or unacknowledged. While less than half is in use, a message of any size fits.
+/// The maximum number of bytes that may be queued or unacknowledged. A message of any size is accepted while less than half of
+/// this capacity is in use.
 /// </param>
 /// <param name="windowBytes">The maximum number of bytes in flight.</param>
 /// <param name="account">The account that is charged for queued messages, or null if the memory is not accounted for.</param>

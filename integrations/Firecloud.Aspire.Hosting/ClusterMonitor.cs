@@ -5,7 +5,9 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 
 namespace Firecloud.Aspire.Hosting;
 
-/// <summary>Derives the state and the health of a cluster from its nodes. It is healthy while any node has a quorum.</summary>
+/// <summary>
+/// Derives the state and health of a cluster resource from its nodes. The cluster is healthy while any node reports a quorum.
+/// </summary>
 internal sealed class ClusterMonitor(ExecutableResource[] nodes) : IHealthCheck
 {
     public const string ReadinessPath = "/readyz";
@@ -61,7 +63,8 @@ internal sealed class ClusterMonitor(ExecutableResource[] nodes) : IHealthCheck
         return HealthCheckResult.Unhealthy(reason);
     }
 
-    // The cluster shows the state and the status page of a running node, or of the last node that changed if none is running.
+    // Keeps the cluster resource's state and status page URL in sync with a running node. If no node is running, the most
+    // recently changed node is used.
     private async Task FollowNodesAsync(FirecloudResource cluster, InitializeResourceEvent start, CancellationToken stopping)
     {
         await cluster.ConnectionStringExpression.GetValueAsync(stopping).ConfigureAwait(false);

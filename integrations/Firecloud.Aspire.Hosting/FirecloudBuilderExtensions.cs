@@ -6,13 +6,16 @@ namespace Aspire.Hosting;
 /// <summary>Adds Firecloud clusters to an Aspire application.</summary>
 public static class FirecloudBuilderExtensions
 {
-    /// <summary>Adds a cluster that only this machine can reach. It needs no login, and each run starts empty.</summary>
+    /// <summary>
+    /// Adds a local Firecloud cluster that is reachable only from this machine. The cluster requires no authentication, and
+    /// starts empty on each run by default.
+    /// </summary>
     /// <remarks>
-    /// A published application uses an existing cluster instead. The parameter with the resource's name is then the connection
-    /// string for Redis clients, and the one with the suffix "-client" is the connection string for the .NET client.
+    /// A published application connects to an existing cluster instead. The parameter NAME then supplies the connection
+    /// string for Redis clients, and the parameter NAME-client supplies the connection string for the .NET client.
     /// </remarks>
     /// <param name="builder">The builder of the application.</param>
-    /// <param name="name">The name of the resource. Its nodes have the suffixes "-0", which is the master, to "-3".</param>
+    /// <param name="name">The resource name. The nodes are named NAME-0 (the master) to NAME-3.</param>
     /// <param name="nodes">The number of nodes, 1 or 4.</param>
     /// <exception cref="ArgumentException">The name is invalid, or the number of nodes is neither 1 nor 4.</exception>
     public static IResourceBuilder<FirecloudResource> AddFirecloud(
@@ -38,7 +41,7 @@ public static class FirecloudBuilderExtensions
 
     /// <summary>Keeps the data of a local cluster between runs.</summary>
     /// <param name="builder">The builder of the cluster.</param>
-    /// <param name="path">The directory, relative to the app host's. The default is ".firecloud/NAME".</param>
+    /// <param name="path">The data directory, relative to the app host directory. The default is ".firecloud/NAME".</param>
     /// <exception cref="DistributedApplicationException">The directory belongs to a cluster of another size.</exception>
     public static IResourceBuilder<FirecloudResource> WithDataDirectory(
         this IResourceBuilder<FirecloudResource> builder,
@@ -57,13 +60,13 @@ public static class FirecloudBuilderExtensions
     }
 
     /// <summary>
-    /// Gives an application the connection strings for <c>AddRedisClient("NAME")</c> and <c>AddKeyedFirecloud("NAME_client")</c>.
-    /// The first cluster that an application references is also the one of <c>AddFirecloud()</c>.
+    /// Injects the connection strings for <c>AddRedisClient("NAME")</c> and <c>AddKeyedFirecloud("NAME_client")</c> into an
+    /// application. The first cluster that the application references is also the default for <c>AddFirecloud()</c>.
     /// </summary>
     /// <param name="builder">The builder of the application.</param>
     /// <param name="source">The cluster.</param>
     /// <param name="connectionName">The name that the application uses. The default is the name of the cluster.</param>
-    /// <exception cref="ArgumentException">The connection name is "Firecloud", which the .NET client reads.</exception>
+    /// <exception cref="ArgumentException">The connection name is "Firecloud", which is reserved for the .NET client.</exception>
     public static IResourceBuilder<T> WithReference<T>(
         this IResourceBuilder<T> builder,
         IResourceBuilder<FirecloudResource> source,

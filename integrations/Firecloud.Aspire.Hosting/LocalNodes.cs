@@ -6,7 +6,10 @@ using Microsoft.Extensions.DependencyInjection;
 
 namespace Firecloud.Aspire.Hosting;
 
-/// <summary>Runs each node of a cluster as a process of the .NET tool, so that the dashboard can stop and start it.</summary>
+/// <summary>
+/// Runs each cluster node as a separate process of the firecloud .NET tool, so that the Aspire dashboard can stop and start
+/// individual nodes.
+/// </summary>
 internal static class LocalNodes
 {
     private const string InstallerName = "firecloud-installer";
@@ -20,7 +23,7 @@ internal static class LocalNodes
         var nodes = Enumerable.Range(0, count).Select(index => AddNode(cluster, index, count)).ToArray();
         cluster.Resource.ClientConnectionStringExpression = ReferenceExpression.Create($"{MemberAddresses.Allocate(count)}");
         cluster.Resource.ConnectionStringExpression = GetRedisConnectionString(nodes);
-        // In memory, the cluster would not recover after a developer has stopped a quorum.
+        // Store a multi-node cluster on disk, because an in-memory cluster cannot recover after a quorum of its nodes is stopped.
         if (count > 1)
             UseTemporaryDirectory(cluster);
         return ClusterMonitor.AddTo(cluster, nodes);
@@ -35,7 +38,7 @@ internal static class LocalNodes
             .WithEnvironment("FIRECLOUD__NODE", index.ToString(CultureInfo.InvariantCulture))
             .WithEnvironment("FIRECLOUD__VOTES", count == 1 ? "1" : "2,1,1,1")
             .WithEnvironment("FIRECLOUD__KV739", "off")
-            // With the defaults, the reserve files of four nodes would take 768 MiB.
+            // Reduce the reserved disk space, which would take 768 MiB for four nodes with the default settings.
             .WithEnvironment("FIRECLOUD__ADVANCED__STORAGE__WRITE_BUFFER", "8 MiB")
             .WithEnvironment("FIRECLOUD__ADVANCED__STORAGE__RESERVE", "48 MiB")
             .WithListener("http", "http", "FIRECLOUD__HTTP__LISTEN")
@@ -43,7 +46,7 @@ internal static class LocalNodes
             .WithUrlForEndpoint("http", url => url.DisplayText = "Status page")
             .WithHttpHealthCheck(ClusterMonitor.ReadinessPath)
             .WithOtlpExporter()
-            // Only continue the traces of applications. Otherwise, each health probe would start one.
+            // Record only traces that an application has started. Otherwise, every health probe would create a trace.
             .WithEnvironment("OTEL_TRACES_SAMPLER", "parentbased_always_off");
         if (count > 1)
         {
@@ -59,7 +62,7 @@ internal static class LocalNodes
             ? existing
             : AddTool(cluster.ApplicationBuilder, InstallerName, "--version").WithParentRelationship(cluster);
 
-    // Failed sources are ignored, so that a cached tool starts without a network.
+    // Unreachable NuGet sources are ignored, so that a cached tool can start offline.
     private static IResourceBuilder<ExecutableResource> AddTool(
         IDistributedApplicationBuilder builder,
         string name,

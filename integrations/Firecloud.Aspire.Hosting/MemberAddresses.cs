@@ -4,7 +4,9 @@ using Aspire.Hosting;
 
 namespace Firecloud.Aspire.Hosting;
 
-/// <summary>Selects the comma-separated UDP addresses of the members, which must remain the same as long as their data.</summary>
+/// <summary>
+/// Allocates and persists the UDP addresses of the cluster members. The addresses must not change while the members' data exists.
+/// </summary>
 internal static class MemberAddresses
 {
     public static string Allocate(int count)
@@ -15,7 +17,9 @@ internal static class MemberAddresses
         return members;
     }
 
-    /// <summary>Returns the addresses that belong to a data directory. A new directory adopts the allocated ones.</summary>
+    /// <summary>
+    /// Returns the member addresses saved in a data directory. If there are none yet, saves and returns the newly allocated ones.
+    /// </summary>
     public static string LoadOrSave(string directory, string allocated)
     {
         var file = Path.Combine(Directory.CreateDirectory(directory).FullName, "members");

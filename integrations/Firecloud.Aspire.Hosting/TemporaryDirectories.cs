@@ -2,7 +2,10 @@ using System.Diagnostics;
 
 namespace Firecloud.Aspire.Hosting;
 
-/// <summary>Provides directories for one run. The next run deletes them, because the nodes can outlive the app host.</summary>
+/// <summary>
+/// Creates temporary data directories for one run of the app host. A later run deletes them, because the node processes can
+/// outlive the app host.
+/// </summary>
 internal static class TemporaryDirectories
 {
     public static string Create(string root)
@@ -17,7 +20,7 @@ internal static class TemporaryDirectories
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
-                // A node is still exiting, or another app host is deleting the directory.
+                // Leave the directory for a later run. A node is still exiting, or another app host is already deleting it.
             }
         }
         return Directory.CreateDirectory(Path.Combine(root, $"{Environment.ProcessId}", Path.GetRandomFileName())).FullName;

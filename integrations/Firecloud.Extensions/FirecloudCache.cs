@@ -25,7 +25,10 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
 
     public string Prefix => prefix;
 
-    /// <summary>Gets the prefix from which a missing entry is copied, and the expiration of the copy, or null.</summary>
+    /// <summary>
+    /// Gets the fallback key prefix from which missing entries are copied, and the expiration of the copies. Null disables the
+    /// fallback.
+    /// </summary>
     public (string Prefix, Expiry Expiry)? Previous { get; init; }
 
     public async Task<byte[]?> GetAsync(string key, CancellationToken token = default) =>
@@ -173,7 +176,8 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
         return (null, EntryVersion.None);
     }
 
-    // Keeps the previous key, so that the application can be rolled back. If the copy fails, the next read retries it.
+    // Copies an entry from the fallback prefix. The original is kept, so that the application can be rolled back. If the copy
+    // fails, the next read retries it.
     private async Task<Entry?> CopyPreviousAsync(string key, (string Prefix, Expiry Expiry) previous, CancellationToken token)
     {
         var entry = await client.GetAndRenewAsync(previous.Prefix + key, token).ConfigureAwait(false);

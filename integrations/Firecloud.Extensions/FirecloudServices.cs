@@ -100,16 +100,17 @@ public static class FirecloudServices
     }
 
     /// <summary>
-    /// Stores the sessions of ASP.NET Core apart from the <see cref="IDistributedCache"/>, so that they are not evicted with it.
-    /// A missing session is copied from the prefix of <see cref="AddFirecloudCache"/>. Call <c>AddSession</c> as well.
+    /// Stores ASP.NET Core sessions under their own key prefix, so that cache eviction does not remove them. Sessions that were
+    /// previously stored through <see cref="AddFirecloudCache"/> are migrated on first use. The application must also call
+    /// <c>AddSession</c>.
     /// </summary>
     /// <param name="services">The service collection, in which an <see cref="IFirecloudClient"/> must be registered.</param>
-    /// <param name="prefix">The prefix that is added to every session key. It must be outside <c>storage.caches</c>.</param>
+    /// <param name="prefix">The prefix that is added to every session key. It must not match <c>storage.caches</c>.</param>
     /// <exception cref="ArgumentException">The prefix is null or empty.</exception>
     public static IServiceCollection AddFirecloudSessions(this IServiceCollection services, string prefix = "session:")
     {
         ArgumentException.ThrowIfNullOrEmpty(prefix);
-        // The factory returns an object, so that a host without ASP.NET Core can inspect all signatures by reflection.
+        // The factory's return type is object, so that reflection over this class does not fail in a host without ASP.NET Core.
         Func<IServiceProvider, object> createStore = s =>
         {
             var cachePrefix = (s.GetService<IDistributedCache>() as FirecloudCache)?.Prefix ?? "cache:";

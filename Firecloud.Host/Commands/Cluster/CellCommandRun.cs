@@ -9,7 +9,9 @@ using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Host.Commands.Cluster;
 
-/// <summary>Runs one of the <see cref="CellCommands"/>, after <see cref="TrySurveyAsync"/> has succeeded.</summary>
+/// <summary>
+/// Executes one of the <see cref="CellCommands"/>. Call <see cref="TrySurveyAsync"/> first to load the cluster's status.
+/// </summary>
 internal sealed class CellCommandRun(
     ParseResult options,
     FirecloudClient client,
@@ -23,7 +25,7 @@ internal sealed class CellCommandRun(
 
     private string[]? _seeds;
 
-    /// <summary>Gets the result of the latest successful survey.</summary>
+    /// <summary>Gets the cluster status that the latest successful poll of the nodes returned.</summary>
     public CellOverview Cluster { get; private set; } = null!;
 
     public async Task<bool> TrySurveyAsync(CancellationToken stop)
@@ -32,14 +34,14 @@ internal sealed class CellCommandRun(
         if (survey.Newest is not { } home)
             return false;
         Cluster = survey.Cells ?? CellOverview.Create(home, survey.Nodes);
-        // Adding or removing a cell can take hours, during which the polled nodes may be replaced.
+        // Refresh the seed addresses, because adding or removing a cell can take hours, and nodes may be replaced in that time.
         _seeds = [Cluster.Reference.Address, .. Cluster.Cells[0].Status.Members];
         return true;
     }
 
     public async Task<int> PrintIdAsync(string? file)
     {
-        // A member that has lost its data reports the ID of its new store until it serves.
+        // Accept the cluster ID only from a serving member. A member that is recovering from data loss reports a different ID.
         if (!Cluster.Reference.Serving || (Cluster.Reference.ScaleOut?.ClusterId ?? Cluster.Reference.Cluster) is not { } id)
             throw new FirecloudRefusedException("No member is serving requests. Run 'firecloud doctor' for a diagnosis.");
         try
@@ -89,10 +91,13 @@ internal sealed class CellCommandRun(
         return await WaitAsync(_ => Task.FromResult(progress.Evaluate(Cluster)));
     }
 
-    /// <summary>Changes the cluster until it has exactly the given cells, each as the addresses of its members.</summary>
+    /// <summary>
+    /// Adds and removes cells (replica groups) until the cluster has exactly the given cells. Each cell is specified by the
+    /// addresses of its members.
+    /// </summary>
     public Task<int> ApplyAsync(string[][] wanted) => WaitAsync(stop => ApplyStepAsync(wanted, stop));
 
-    // Each step follows from the current state, so the command can be repeated after any failure.
+    // Derives the next step from the current cluster state alone, so that the command can safely be rerun after a failure.
     private async Task<ChangeProgress> ApplyStepAsync(string[][] wanted, CancellationToken stop)
     {
         var unlisted = Cluster.Cells.Where(cell => !wanted.Any(members => Matches(cell, members))).ToList();
@@ -142,7 +147,8 @@ internal sealed class CellCommandRun(
             if (state != ChangeState.Pending)
                 return state == ChangeState.Completed ? Cluster : throw new FirecloudOutcomeUnknownException(detail!);
             report(detail!);
-            // Throttle lines that differ only in their numbers, because the rate and the remaining time change in every poll.
+            // Throttle progress lines that differ only in their numbers, because the transfer rate and the remaining time change
+            // with every poll.
             var isDue =
                 sincePrinted.Elapsed >= PrintInterval
                 || !printed.Where(char.IsLetter).SequenceEqual(detail!.Where(char.IsLetter));

@@ -11,10 +11,14 @@ internal sealed class CellProgress(int cellId, bool isRemoval, ConfigurationReco
 {
     private bool _wasListed;
 
-    /// <summary>Reports completion when a cluster has settled on a number of cells, so that all other nodes can stop.</summary>
+    /// <summary>
+    /// Reports completion when the cluster is balanced and healthy and has the given number of cells (replica groups). The nodes
+    /// of removed cells can then be stopped safely.
+    /// </summary>
     public static ChangeProgress EvaluateLayout(CellOverview cluster, int count)
     {
-        // A suspended member may have forgotten a cell. One that has missed a removal cannot restart without the cluster ID.
+        // Wait until all members report the expected number of cells, because a member that misses the removal of a cell cannot
+        // restart without the cluster ID. Suspended members must recover first, because their cell list may be incomplete.
         var statuses = cluster.Cells.SelectMany(cell => cell.Statuses);
         var agree = statuses.All(status => status.SuspensionReason is null && status.ScaleOut?.Cells.Count == count);
         var shares = cluster.Cells.Select(cell => $"Cell {cell.Id} serves {cell.Status.Shards} shards.");

@@ -24,7 +24,7 @@ if (role === 'work') {
   const worker = new Worker('jobs', async () => {}, { connection, concurrency: Number(argument) });
   const keptJobs = 1000;
   let [end, added, completed] = [0, 0, 0];
-  // The first run lasts until the queue has the completed jobs that it keeps.
+  // The first run continues until the queue has reached its limit of retained completed jobs.
   let missingJobs = keptJobs - (await queue.getCompletedCount());
   const add = () => {
     added++;

@@ -44,7 +44,8 @@ internal static class RespHost
                 sockets.UnsafePreferInlineScheduling = true;
                 sockets.WaitForDataBeforeAllocatingBuffer = false;
                 sockets.MaxReadBufferSize = readAheadBytes;
-                // LingeringClose shuts down the socket after a flush, so a flush must leave no output behind.
+                // Make each flush wait until all output is sent, because LingeringClose shuts down the socket right after a
+                // flush.
                 sockets.MaxWriteBufferSize = 1;
             });
         if (Epoll.IsSupported)

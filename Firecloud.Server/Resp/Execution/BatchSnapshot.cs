@@ -7,17 +7,19 @@ using Firecloud.Server.Limits;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>The <see cref="SnapshotRead"/> that serves all operations of a batch.</summary>
+/// <summary>Executes all read commands of a batch as a single <see cref="SnapshotRead"/>.</summary>
 /// <param name="client">The connection.</param>
 /// <param name="requests">The operations of the batch.</param>
-/// <param name="indexes">The index of each operation's key in the snapshot, which contains a repeated key only once.</param>
+/// <param name="indexes">The index of each operation's key in the snapshot's deduplicated key list.</param>
 /// <param name="read">The snapshot read.</param>
 internal sealed class BatchSnapshot(IClientContext client, List<RespRequest> requests, int[] indexes, Operation read)
     : PendingRequest(requests[0].Key, read, client.Server.Node.Settings.RequestTimeoutMs)
 {
     private OperationResult _result;
 
-    /// <summary>Returns null if one request cannot read the keys of the commands.</summary>
+    /// <summary>
+    /// Creates a snapshot read for the keys of the given commands. Returns null if the keys cannot be read in a single request.
+    /// </summary>
     public static BatchSnapshot? TryCreate(IClientContext client, List<CommandCall> calls)
     {
         List<RespRequest> requests = [.. calls.SelectMany(call => call.Requests)];
@@ -36,7 +38,10 @@ internal sealed class BatchSnapshot(IClientContext client, List<RespRequest> req
         client.Batch.OnCompleted(result);
     }
 
-    /// <summary>Completes all commands, or none if they need a transaction or must wait for memory.</summary>
+    /// <summary>
+    /// Sets the result of every command from the snapshot. Sets no results if the commands must run in a transaction instead, or
+    /// if the values exceed the available memory.
+    /// </summary>
     public void SetResults(List<CommandCall> calls, long maxBytes)
     {
         var bytes = _result.Records is { } records ? indexes.Sum(index => (long)(records[index].Value?.Length ?? 0)) : 0;

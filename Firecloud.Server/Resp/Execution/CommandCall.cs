@@ -85,7 +85,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Gets the refusal code that <see cref="Fail"/> recorded if the command was definitely not applied.</summary>
     public RefusalCode Refusal { get; private set; }
 
-    /// <summary>Gets or sets the kind of the result that the batch has produced, or null if there is none yet.</summary>
+    /// <summary>
+    /// Gets or sets the command's outcome (done, refused or unknown), or null if the command has not completed.
+    /// </summary>
     public ResultKind? Result { get; set; }
 
     /// <summary>True if the command was rejected, so that it has changed nothing.</summary>
@@ -126,7 +128,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         Spec.Flags.HasFlag(CommandFlags.Admin)
         || (Spec.AdminSubcommands.Count > 0 && Count > 1 && Spec.AdminSubcommands.Any(name => Is(1, name)));
 
-    // Such a command, like MGET, costs no more than a small pipeline of gets.
+    // True for a read-only multi-key command such as MGET, which costs no more than a small pipeline of GET commands.
     private bool ReadsOnlyKeys => Spec.Keys.Last < 0 && Spec.Flags.HasFlag(CommandFlags.ReadOnly);
 
     /// <summary>Gets the argument at the given index. Index 0 is the command name.</summary>
@@ -218,7 +220,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Evaluates one of the command's operations. The caller must charge the processor time to the client.</summary>
     /// <param name="request">The request, which receives the result.</param>
     /// <param name="workspace">The transaction's local copy of the keys.</param>
-    /// <param name="interrupted">The operation that this method has suspended and will resume in its next call, or null.</param>
+    /// <param name="interrupted">The operation that the previous call suspended and the next call resumes, or null.</param>
     /// <param name="operation">The operation, or null if the command has skipped it.</param>
     /// <returns>Null if the operation is done. Otherwise, pass the result to <see cref="FetchAsync"/> and call again.</returns>
     public Phase? TryRun(RespRequest request, Workspace workspace, ref Operation? interrupted, out Operation? operation)
@@ -236,7 +238,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     }
 
     /// <summary>
-    /// Fetches the B-tree pages that a suspended operation needs. The reads continue even if the client disconnects, because
+    /// Fetches the B-tree pages that a suspended operation needs. The fetch continues even if the client disconnects, because
     /// other commands may need the same pages.
     /// </summary>
     public Task FetchAsync(Phase phase) =>

@@ -4,8 +4,8 @@ using Firecloud.Actors.Load;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>
-/// Reports a connection's commands to the node's <see cref="LoadMonitor"/>. Pipelined commands wait together, so only one
-/// is charged for the waiting time. Each command is also charged its own <see cref="CommandCall.RunTime"/>.
+/// Reports the duration of a connection's commands to the node's <see cref="LoadMonitor"/>. Each command is charged its own
+/// <see cref="CommandCall.RunTime"/>. The time that a pipeline spends waiting is charged to only one of its commands.
 /// </summary>
 /// <param name="load">The monitor of the node.</param>
 internal sealed class CommandMeter(LoadMonitor load)
@@ -28,8 +28,9 @@ internal sealed class CommandMeter(LoadMonitor load)
     }
 
     /// <summary>
-    /// Assigns the wait of a completed pipeline to its most likely cause: the first write, script or transaction, or else the
-    /// first read. Dividing the wait would hide a long pipeline from the slow log.
+    /// Charges the time that a pipeline spent waiting to the command that most likely caused the delay: the first write, script
+    /// or transaction, or otherwise the first read. Spreading the time over all commands would hide a slow pipeline from the slow
+    /// log.
     /// </summary>
     public void AssignWait(Queue<CommandCall> pipeline)
     {

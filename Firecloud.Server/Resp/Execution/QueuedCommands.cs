@@ -8,7 +8,7 @@ internal sealed class QueuedCommands(IClientContext client)
 {
     private const string NotAllowed = "ERR Command not allowed inside a transaction.";
 
-    // The memory that EXEC needs for each key argument. A script only declares its keys, whereas other commands create requests.
+    // The estimated memory that EXEC needs per key, in bytes. A script's keys cost less, because no request is created for them.
     private const int ScriptKeyBytes = 128;
     private const int RequestBytes = 384;
 
@@ -65,7 +65,8 @@ internal sealed class QueuedCommands(IClientContext client)
             _keys.Add(key);
             _bytes += spec.RunsScript ? ScriptKeyBytes : RequestBytes;
         }
-        // Leave a smaller excess to EXEC, because many libraries show only its error.
+        // Reject the command now only if the transaction is far above the key limit. Otherwise, let EXEC report the violation,
+        // because many client libraries show only the error from EXEC.
         if (_keys.Count > CommandRules.MaxArguments)
             return $"ERR The transaction has {_keys.Count} keys, but the limit is {Transaction.MaxKeys}. Split it into smaller ones.";
         _bytes += call.GetSize();

@@ -1,5 +1,5 @@
-// A batch holds the commands that a connection has received together. ConnectionOrder selects their routes, and this class
-// executes those steps and accounts for their memory.
+// A batch holds the commands that a connection has received together. ConnectionOrder decides how and in which order they run,
+// and this class executes them and tracks their memory use.
 using System.IO.Pipelines;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
@@ -172,7 +172,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
 
     public bool IsIndependent(CommandCall call) => _useCounts[call.FirstRequest!.Key] == 1;
 
-    // Only a group can refuse or defer a command whose response does not fit into memory.
+    // Returns true if the command can be sent directly to its key's owner. Above the batch's memory limit, commands must run in a
+    // transaction group instead, because only a group can reject or defer a command whose response is too large.
     public bool IsDirect(CommandCall call) =>
         call.FirstRequest is { NeedsTree: false } first
         && (
@@ -181,7 +182,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
                 : call.Spec.UsesVersions || first is { Next: null, CreateOperation: null }
         );
 
-    // The response queue evaluates only the first request of a command on a collection.
+    // Returns true if the command consists only of simple reads. Commands with several collection reads are excluded, because the
+    // response queue evaluates only the first request of a collection command.
     public bool IsPlainRead(CommandCall call) =>
         call is { Command: null, Message: null, Spec.UsesVersions: false, FirstRequest: { NeedsTree: false } first }
         && (

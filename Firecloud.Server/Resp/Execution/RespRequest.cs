@@ -20,7 +20,7 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
 
     public Operation Operation => operation;
 
-    /// <summary>Gets a reference to the result of the operation. The result is valid when the response is written.</summary>
+    /// <summary>Gets a reference to the operation's result, which is available by the time the response is written.</summary>
     public ref OperationResult Result => ref _result;
 
     OperationResult ITrackedRequest.Result => _result;

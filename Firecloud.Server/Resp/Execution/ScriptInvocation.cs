@@ -185,7 +185,8 @@ internal sealed class ScriptInvocation : StoreCommand
         );
 
     /// <summary>
-    /// Records the script's access to a key. Returns false if <see cref="FetchHintAsync"/> must be called first.
+    /// Records that the script accesses a key. Returns false if the key must first be prefetched with
+    /// <see cref="FetchHintAsync"/>.
     /// </summary>
     public bool TryProvide(Workspace workspace, Key key, CommandSpec command)
     {

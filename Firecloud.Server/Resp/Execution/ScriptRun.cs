@@ -27,7 +27,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     private int _database = invocation.Call.Database;
     private bool _writesOtherDatabase;
     private CommandCall? _command; // The command for whose response the script is waiting.
-    private (RespRequest Request, Phase Phase)? _interrupted; // The suspended request of that command.
+    private (RespRequest Request, Phase Phase)? _interrupted; // The suspended request of the current command, or null.
     private Operation? _interruptedOperation;
 
     /// <summary>Gets the response of the script, encoded as RESP.</summary>
@@ -107,7 +107,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         }
     }
 
-    // Reads what a command needs from outside the workspace.
+    // Fetches the keys and B-tree pages that a command needs but that the transaction has not loaded yet.
     private async Task PrepareAsync(CommandCall command)
     {
         if (_interrupted is (_, var phase))
@@ -202,7 +202,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         return call;
     }
 
-    // The buffer limits the size, because even a short command can return a huge response, such as MGET with a repeated key.
+    // Writes a command's response to the interpreter's buffer. The buffer enforces the script's memory limit, because even a
+    // short command can return a huge response, such as MGET with a repeated key.
     private void Respond(CommandCall command, LuaInterpreter interpreter)
     {
         var writer = _writer ??= new RespWriter(interpreter.Buffer);

@@ -26,7 +26,7 @@ internal sealed class WatchedKeys(IClientContext client)
     public void MarkFailed() => _failedCount++;
 
     /// <summary>
-    /// Watches the distinct keys that the given requests will read. A key that is already watched keeps its original state.
+    /// Starts watching the keys of the given read requests. A key that is already watched keeps its original state.
     /// </summary>
     /// <returns>A delegate that records the state read for each key and writes the WATCH response.</returns>
     public ResponseWriter Add(RespRequest[] peeks)

@@ -4,7 +4,7 @@ using static Firecloud.Server.Resp.Scripts.LuaApi;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>The functions of the base and table libraries of Lua 5.1 that call no Lua code.</summary>
+/// <summary>Implements the functions of Lua 5.1's base and table libraries that do not call back into Lua code.</summary>
 internal static class BaseLibrary
 {
     public static readonly LuaFunction[] Functions =
@@ -85,8 +85,8 @@ internal static class BaseLibrary
         return 1;
     }
 
-    // Moves elements by one position against the direction of the step. A sparse table can have any length, so the holes are
-    // charged at a rate that stops the script before the loop takes long.
+    // Shifts table elements by one position, in the direction opposite to the step. A sparse table can report a huge length, so
+    // each nil element is charged many instructions, which stops the script before the loop runs for too long.
     private static void Shift(LuaStack lua, long from, int step, double count)
     {
         const int InstructionsPerHole = 256;
@@ -103,7 +103,7 @@ internal static class BaseLibrary
             lua.Pop();
             (holes ??= []).Add(from - step);
         }
-        // Holes are written last. If removals and insertions alternated, Lua would rebuild a full hash part for each insertion.
+        // Write the nil elements last. If removals and insertions alternated, Lua could rehash the table on every insertion.
         foreach (var index in CollectionsMarshal.AsSpan(holes))
         {
             lua.PushNil();
@@ -143,7 +143,7 @@ internal static class BaseLibrary
         return lua.PushBuffer();
     }
 
-    // The iterator of ipairs.
+    // Implements the iterator function that ipairs returns.
     private static int NextItem(LuaStack lua)
     {
         if (lua.GetArgumentType(1) != LuaType.Table)
@@ -153,7 +153,7 @@ internal static class BaseLibrary
         return lua_rawgeti(lua.L, 1, index) == LuaType.Nil ? 0 : 2;
     }
 
-    // Concatenates two strings or numbers. Returns nothing for any other operand.
+    // Concatenates two strings or numbers. Returns no Lua value if either operand has another type.
     private static int Join(LuaStack lua)
     {
         if (lua.GetType(1) is not (LuaType.String or LuaType.Number) || lua.GetType(2) is not (LuaType.String or LuaType.Number))

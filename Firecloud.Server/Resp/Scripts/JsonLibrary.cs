@@ -5,8 +5,8 @@ using static Firecloud.Server.Resp.Scripts.LuaApi;
 namespace Firecloud.Server.Resp.Scripts;
 
 /// <summary>
-/// The encode and decode functions of lua-cjson with its default settings. System.Text.Json cannot give their results, because
-/// strings need not be valid UTF-8, and numbers can be anything that strtod accepts.
+/// Implements cjson.encode and cjson.decode with lua-cjson's default settings. System.Text.Json is not used, because lua-cjson
+/// accepts strings that are not valid UTF-8 and any number format that strtod accepts.
 /// </summary>
 internal static class JsonLibrary
 {

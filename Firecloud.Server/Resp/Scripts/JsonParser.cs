@@ -4,13 +4,14 @@ using static Firecloud.Server.Resp.Scripts.LuaApi;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>Parses JSON onto the Lua stack, with the syntax and the error messages of lua-cjson.</summary>
+/// <summary>Parses JSON and pushes the result onto the Lua stack. The syntax and error messages match lua-cjson.</summary>
 internal ref struct JsonParser(LuaStack lua, ReadOnlySpan<byte> text)
 {
     private readonly ReadOnlySpan<byte> _text = text;
     private int _offset;
 
-    // The current token: its first character, or 0 at the end, and its offset. A scalar has been pushed.
+    // A character that identifies the current token's type, or 0 at the end of the input. If the token is a scalar, its value has
+    // already been pushed onto the Lua stack.
     private char _token;
     private int _tokenOffset;
     private string? _tokenError;

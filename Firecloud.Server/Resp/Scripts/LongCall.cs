@@ -1,8 +1,8 @@
 namespace Firecloud.Server.Resp.Scripts;
 
 /// <summary>
-/// Runs a library function in time slices. The function has a thread of its own, which keeps its stack during the pauses, and
-/// which runs only while a caller waits in <see cref="TryComplete"/>.
+/// Runs a long Lua library function in time slices. The function runs on a dedicated thread, which preserves its call stack
+/// between slices. That thread runs only while a caller is blocked in <see cref="TryComplete"/>.
 /// </summary>
 internal sealed class LongCall : IDisposable
 {
@@ -13,7 +13,7 @@ internal sealed class LongCall : IDisposable
     private bool _isCancelled;
     private bool _isDone;
 
-    /// <param name="function">The function, which must not throw.</param>
+    /// <param name="function">The function to run. It must not throw.</param>
     public LongCall(Action function) => new Thread(() => Run(function), StackBytes) { IsBackground = true }.UnsafeStart();
 
     /// <summary>Runs the function until it returns or calls <see cref="Pause"/>. Returns true if it has returned.</summary>

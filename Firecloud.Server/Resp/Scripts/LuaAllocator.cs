@@ -5,26 +5,26 @@ using KeraLua;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>Allocates the memory of one Lua state, and enforces its limits.</summary>
+/// <summary>Allocates memory for one Lua state, and enforces the script's memory limit.</summary>
 /// <param name="maxBytes">The memory limit of a script.</param>
-/// <param name="budget">The budget through which the allocator stops the script.</param>
+/// <param name="budget">The execution budget, which is used to stop a script that exceeds a limit.</param>
 internal sealed unsafe class LuaAllocator(long maxBytes, LuaBudget budget) : IDisposable
 {
     /// <summary>
-    /// The limit for the hash part of a Lua table. Resizing it cannot be interrupted, and takes quadratic time if a script has
-    /// chosen numeric keys that collide.
+    /// The maximum number of entries in the hash part of a Lua table. The limit is needed because a rehash cannot be interrupted,
+    /// and takes quadratic time if a script uses colliding numeric keys.
     /// </summary>
     public const int MaxHashEntries = 1 << 15;
 
     private const int HashEntryBytes = 24;
 
-    // One instruction can take much longer than a time slice if a script has allocated a block of this size.
+    // The size at which an allocation counts as large. A single Lua instruction on a large object can exceed the time slice.
     private const int LargeObjectBytes = 128 << 10;
 
-    // Each refusal makes Lua run a full garbage collection and retry.
+    // Limits the failed allocations per time slice, because each one makes Lua run a full garbage collection and retry.
     private const int MaxRefusalsPerSlice = 8;
 
-    // Freed small blocks are kept in a list for each size class, because all threads share the lock of malloc.
+    // Small blocks are pooled in one free list per size class, to avoid contention on malloc's process-wide lock.
     private const int SizeClassBytes = 16;
     private const int MaxPooledBlockBytes = 512;
     private const int MaxPoolBytes = 512 << 10;
@@ -36,15 +36,18 @@ internal sealed unsafe class LuaAllocator(long maxBytes, LuaBudget budget) : IDi
 
     public long MaxBytes => maxBytes;
 
-    /// <summary>Gets the memory that the state uses, in bytes.</summary>
+    /// <summary>Gets the number of bytes that the Lua state has allocated.</summary>
     public long Bytes { get; private set; }
 
-    /// <summary>Gets a value indicating whether the current run has allocated an object that can make a step slow.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the current script has allocated an object so large that a single instruction can be slow.
+    /// </summary>
     public bool HasLargeObjects { get; private set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether an allocation may fail. It must be false while the Lua error would cross a managed
-    /// frame. Managed code instead checks the limit before it allocates.
+    /// Gets or sets a value indicating whether the allocator may reject an allocation. This must be false while managed code
+    /// calls Lua, because the resulting Lua error would longjmp across a managed frame. Managed code checks the memory limit in
+    /// advance instead.
     /// </summary>
     public bool MayRefuse { get; set; }
 
@@ -118,8 +121,9 @@ internal sealed unsafe class LuaAllocator(long maxBytes, LuaBudget budget) : IDi
         _poolBytes += sizeClass * SizeClassBytes;
     }
 
-    // After an allocation is refused, only Lua's retry of the same size, which follows a garbage collection, may succeed. Lua
-    // reports the failure to grow its stack as an ordinary error, so only the allocator knows about every failure.
+    // Returns true if the allocation may proceed. After a rejected allocation, only Lua's retry with the same size, which follows
+    // a garbage collection, may succeed. Failures are tracked here because Lua reports a failed stack growth as an ordinary
+    // error.
     private bool MayGrow(nuint newSize, long growth)
     {
         var fits = Bytes + growth <= maxBytes && budget.Failure is null;
@@ -133,7 +137,8 @@ internal sealed unsafe class LuaAllocator(long maxBytes, LuaBudget budget) : IDi
         return _refusedSize == 0;
     }
 
-    // A hash part is the only large untyped block whose size is a power of two times that of an entry.
+    // Stops the script if this allocation is an oversized hash part of a table. A hash part is recognized by its size, because no
+    // other large untyped block is a power-of-two multiple of the hash entry size.
     private void CheckHashPart(nuint size)
     {
         if (size % HashEntryBytes == 0 && BitOperations.IsPow2(size / HashEntryBytes))

@@ -1,6 +1,6 @@
-// The functions of Lua's C interface, under their own names. Lua reports errors with longjmp, which must never cross a managed
-// frame, so a caller must rule out every error that the Lua manual lists for a function. LuaAllocator rules out memory errors.
-// The functions without a transition neither allocate nor call managed code.
+// P/Invoke declarations for the Lua C API. Lua reports errors with longjmp, which must never cross a managed frame, so callers
+// must prevent every error that the Lua manual lists for a function. LuaAllocator prevents out-of-memory errors. Functions marked
+// with SuppressGCTransition neither allocate nor call managed code.
 using System.Runtime.InteropServices;
 using KeraLua;
 
@@ -151,7 +151,7 @@ internal static unsafe class LuaApi
             lua_pushlstring(state, bytes, (nuint)text.Length);
     }
 
-    /// <summary>Returns the contents of a string, which are valid while Lua refers to it.</summary>
+    /// <summary>Returns the bytes of a Lua string. The span is valid only while Lua holds a reference to the string.</summary>
     public static ReadOnlySpan<byte> ToSpan(nint state, int stringIndex)
     {
         nuint length;
@@ -160,7 +160,8 @@ internal static unsafe class LuaApi
     }
 
     /// <summary>
-    /// Pushes a compiled chunk, or its syntax error. The text mode rejects bytecode, which Lua does not verify.
+    /// Compiles Lua source code, and pushes the compiled function or the syntax error. Precompiled bytecode is rejected, because
+    /// Lua does not verify it.
     /// </summary>
     public static bool TryLoad(nint state, ReadOnlySpan<byte> source, ReadOnlySpan<byte> nameLiteral)
     {
@@ -173,10 +174,10 @@ internal static unsafe class LuaApi
     }
 }
 
-/// <summary>The entries of Lua's registry, which sandbox.lua sets.</summary>
+/// <summary>The indexes of the values that sandbox.lua stores in the Lua registry.</summary>
 internal enum LuaRegistry
 {
-    /// <summary>A table that raises its first element as an error when it is closed.</summary>
+    /// <summary>A table whose __close metamethod raises the table's first element as a Lua error.</summary>
     Failure = 4,
     ReadOnlyTables = 5,
     NativeFormat = 6,

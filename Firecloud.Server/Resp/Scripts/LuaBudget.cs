@@ -7,23 +7,23 @@ using static Firecloud.Server.Resp.Scripts.LuaApi;
 namespace Firecloud.Server.Resp.Scripts;
 
 /// <summary>
-/// Ends a library function that has outlasted its time slice, so that it can restart as a <see cref="LongCall"/>.
+/// Aborts a Lua library function that has exceeded its time slice, so that it can be restarted as a <see cref="LongCall"/>.
 /// </summary>
 #pragma warning disable CA1032, CA1064 // The exception never leaves the interpreter.
 internal sealed class SliceEndedException : Exception;
 #pragma warning restore CA1032, CA1064
 
 /// <summary>
-/// Counts the instructions of a script and the work of its library functions, and suspends or stops the script.
+/// Enforces a script's instruction limit and time slices. Both Lua instructions and the work of library functions are counted.
 /// </summary>
-/// <param name="maxInstructions">The limit for one run.</param>
+/// <param name="maxInstructions">The maximum number of instructions for one run of a script.</param>
 internal sealed class LuaBudget(long maxInstructions)
 {
     /// <summary>The time after which a script is suspended, in <see cref="Stopwatch"/> ticks.</summary>
     public static readonly long SliceTicks = Stopwatch.Frequency / 1000;
 
-    // The maximum number of Lua instructions between calls of the hook. The interval shrinks after large allocations, because an
-    // instruction can take time proportional to the size of its operands.
+    // The maximum number of Lua instructions between calls to the debug hook. The interval shrinks after large allocations,
+    // because an instruction can take time proportional to the size of its operands.
     private const int MaxHookInterval = 256;
     private const int BytesPerHookInterval = 4 << 20;
 
@@ -38,26 +38,33 @@ internal sealed class LuaBudget(long maxInstructions)
     public long Instructions { get; set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether the running library function may be abandoned and restarted.
+    /// Gets or sets a value indicating whether the running library function may be aborted and restarted if it takes too long.
     /// </summary>
     public bool MayRestart { get; set; }
 
-    /// <summary>Gets or sets the call that runs the current library function, if it has been restarted.</summary>
+    /// <summary>
+    /// Gets or sets the time-sliced call that runs the current library function, or null if the function runs inline.
+    /// </summary>
     public LongCall? LongCall { get; set; }
 
     /// <summary>Gets or sets a value indicating whether the script must stop unless a garbage collection frees memory.</summary>
     public bool LacksMemory { get; set; }
 
-    /// <summary>Gets a value indicating whether the hook has suspended the script.</summary>
+    /// <summary>Gets a value indicating whether the debug hook has suspended the script.</summary>
     public bool IsPaused { get; private set; }
 
-    /// <summary>Gets a value indicating whether the script was stopped in code that cannot be suspended.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the script was stopped in code that cannot yield, so that the Lua state cannot be reused.
+    /// </summary>
     public bool IsBroken { get; private set; }
 
     /// <summary>Gets the reason why the script must stop, or null.</summary>
     public Exception? Failure { get; private set; }
 
-    /// <summary>Takes control of a thread whose current hook raises a Lua error.</summary>
+    /// <summary>
+    /// Attaches the budget to a Lua thread. The thread's existing debug hook, which raises a Lua error, is saved and later used
+    /// to stop scripts that cannot yield.
+    /// </summary>
     public void Attach(nint thread, nint hook)
     {
         _thread = thread;
@@ -80,7 +87,7 @@ internal sealed class LuaBudget(long maxInstructions)
         SetHook(_hookInterval);
     }
 
-    /// <summary>Counts the work of a library function in instructions, each of which stands for a few nanoseconds.</summary>
+    /// <summary>Charges the work of a library function to the script. One instruction represents a few nanoseconds.</summary>
     public void Charge(long instructions)
     {
         Instructions += instructions;
@@ -88,7 +95,7 @@ internal sealed class LuaBudget(long maxInstructions)
             Check();
     }
 
-    /// <summary>Checks the limit and the time slice from within a library function.</summary>
+    /// <summary>Checks the instruction limit and the time slice while a library function is running.</summary>
     public void Check()
     {
         _nextCheck = Instructions + (4 * _hookInterval);
@@ -105,7 +112,7 @@ internal sealed class LuaBudget(long maxInstructions)
             throw new SliceEndedException();
     }
 
-    /// <summary>Makes the hook run before the next instruction.</summary>
+    /// <summary>Makes Lua call the debug hook before it executes the next instruction.</summary>
     public void Interrupt() => SetHook(1);
 
     public void Stop(Exception failure)

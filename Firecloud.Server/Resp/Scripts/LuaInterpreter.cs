@@ -1,6 +1,6 @@
-// Lua reports errors with longjmp, which must never cross a managed frame. A library function therefore throws an exception,
-// which Invoke catches. To raise the error in the script, Invoke leaves a to-be-closed value on the stack, whose metamethod Lua
-// calls after the managed frames have returned. See docs/internals/lua.md.
+// Lua reports errors with longjmp, which must never cross a managed frame. Library functions therefore throw .NET exceptions,
+// which Invoke catches. Invoke then leaves a to-be-closed value on the Lua stack, and that value's __close metamethod raises the
+// Lua error after the managed frames have returned. See docs/internals/lua.md.
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Text;
@@ -12,7 +12,7 @@ using static Firecloud.Server.Resp.Scripts.LuaApi;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>The reason why a script has stopped running.</summary>
+/// <summary>The reason why the interpreter has returned control to its caller.</summary>
 internal enum LuaStep
 {
     /// <summary>The script has used up its time slice.</summary>
@@ -30,7 +30,8 @@ internal sealed unsafe class LuaInterpreter : IDisposable
 {
     private const int MaxIdleBytes = 2 << 20;
 
-    // A restartable function returns this light userdata and its arguments if it must restart. Its wrapper yields them.
+    // A sentinel value. A library function that exceeds its time slice returns this value, followed by its arguments, to request
+    // a restart on a separate thread.
     private const int RestartMarker = 1;
 
     private static readonly LuaFunction[] Functions =
@@ -54,8 +55,8 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     private readonly nint _main;
     private readonly nint _thread;
     private GCHandle<LuaInterpreter> _self;
-    private LuaFunction? _pending; // The function that computes the values with which the suspended script continues.
-    private LuaFunction? _abandoned; // The function that has outlasted its time slice, until it restarts.
+    private LuaFunction? _pending; // The library function that must complete before the script resumes.
+    private LuaFunction? _abandoned; // The library function that exceeded its time slice and awaits a restart.
     private int _pushedValues;
 
     public LuaInterpreter(ScriptSettings settings)
@@ -65,7 +66,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
         _memory = new LuaAllocator(settings.MaxMemoryBytes, _budget);
         _self = new GCHandle<LuaInterpreter>(this);
         _main = lua_newstate(&Reallocate, GCHandle<LuaInterpreter>.ToIntPtr(_self));
-        *GetExtraSpace(_main) = GCHandle<LuaInterpreter>.ToIntPtr(_self); // A new thread copies the extra space.
+        *GetExtraSpace(_main) = GCHandle<LuaInterpreter>.ToIntPtr(_self); // New Lua threads inherit this handle.
         luaL_openlibs(_main);
         _thread = lua_newthread(_main);
         _stack = new LuaStack(_main, _thread, _memory, _budget);
@@ -73,19 +74,21 @@ internal sealed unsafe class LuaInterpreter : IDisposable
         _budget.Attach(_thread, (nint)(delegate* unmanaged<nint, nint, void>)&OnHook);
     }
 
-    /// <summary>Gets the memory that the state and the buffer have allocated, in bytes.</summary>
+    /// <summary>Gets the number of bytes allocated by the Lua state and the response buffer.</summary>
     public long MemoryBytes => _memory.Bytes + Buffer.Capacity;
 
     /// <inheritdoc cref="LuaAllocator.HasLargeObjects"/>
     public bool HasLargeObjects => _memory.HasLargeObjects;
 
-    /// <summary>Gets the buffer for the response to a <see cref="LuaStep.Call"/>, and for the script's own response.</summary>
+    /// <summary>
+    /// Gets the buffer that holds the response to the script's current Redis command, or the script's final response.
+    /// </summary>
     public ScriptBuffer Buffer => _stack.Buffer;
 
     /// <summary>Gets the RESP version in which the script expects the response to its current call.</summary>
     public int CallProtocol => _stack.CallProtocol;
 
-    /// <summary>Returns the exception for a script that needs more memory than it may use.</summary>
+    /// <summary>Creates the exception for a script that has exceeded its memory limit.</summary>
     public static ScriptStoppedException CreateMemoryError(long maxBytes) =>
         new(
             $"The script needs more than {maxBytes} bytes of memory (firecloud.resp.scripts.max-memory). Process less data in each script."
@@ -115,9 +118,9 @@ internal sealed unsafe class LuaInterpreter : IDisposable
         _pushedValues = 4;
     }
 
-    /// <summary>Runs the script until it needs the host or its time slice ends.</summary>
-    /// <param name="sliceStartedAt">The Stopwatch timestamp at which the slice of a millisecond has started.</param>
-    /// <exception cref="ScriptStoppedException">The script has exceeded a limit, or needs a missing feature.</exception>
+    /// <summary>Runs the script until it finishes, calls a Redis command or reaches the end of its time slice.</summary>
+    /// <param name="sliceStartedAt">The Stopwatch timestamp at which the 1 ms time slice started.</param>
+    /// <exception cref="ScriptStoppedException">The script exceeded a limit or used an unsupported feature.</exception>
     public LuaStep Resume(long sliceStartedAt)
     {
         _budget.Resume(sliceStartedAt);
@@ -132,7 +135,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
         _memory.MayRefuse = false;
         _pushedValues = 0;
         _budget.ThrowIfStopped();
-        // The runner catches all errors of the script, so any other status means that memory or stack space ran out.
+        // The sandbox catches all script errors, so an error status here means that Lua ran out of memory or stack space.
         if (_budget.LacksMemory || status is not (LuaStatus.OK or LuaStatus.Yield))
             throw CreateMemoryError(_memory.MaxBytes);
         if (status == LuaStatus.OK)
@@ -150,8 +153,8 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     }
 
     /// <summary>
-    /// Returns the command of a <see cref="LuaStep.Call"/>, whose response the caller must write to the buffer. If the command is
-    /// invalid, returns null, and the buffer holds the error.
+    /// Returns the arguments of the Redis command that the script has called. The caller must write the command's response to the
+    /// buffer. If the arguments are invalid, this method writes an error to the buffer and returns null.
     /// </summary>
     /// <exception cref="ScriptStoppedException">The total size of the arguments exceeds the memory limit.</exception>
     public byte[][]? TakeCommand()
@@ -187,7 +190,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
         Buffer.Trim();
         _stack.Entries.Clear();
         _stack.Entries.TrimExcess();
-        // Closing the thread can run the metamethod that raises an error.
+        // Closing the Lua thread can fail, because it runs any pending __close metamethod, which raises an error.
         if (_budget.IsBroken || lua_closethread(_thread, 0) != 0)
             return false;
         if (_memory.Bytes <= MaxIdleBytes)
@@ -210,8 +213,8 @@ internal sealed unsafe class LuaInterpreter : IDisposable
 
     private static LuaInterpreter From(nint handle) => GCHandle<LuaInterpreter>.FromIntPtr(handle).Target;
 
-    // These callbacks must not inline a call without a transition. The JIT compiler can place its garbage collection poll after
-    // the callback has left managed code, which ends the process.
+    // Methods that use SuppressGCTransition calls must not be inlined into these callbacks. Otherwise, the JIT compiler can place
+    // a GC poll after the callback's transition back to native code, which crashes the process.
     [UnmanagedCallersOnly]
     private static void* Reallocate(nint handle, void* block, nuint oldSize, nuint newSize) =>
         From(handle)._memory.Reallocate(block, oldSize, newSize);
@@ -232,7 +235,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
         return results;
     }
 
-    // Returns the number of results on the stack.
+    // Calls a library function, and returns the number of results that it left on the Lua stack.
     private int Invoke(LuaFunction function)
     {
         var instructions = _budget.Instructions;
@@ -251,7 +254,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
         {
             _stack.Entries.Clear();
             lua_settop(_thread, _stack.Count);
-            // An exception takes as long as thousands of instructions, so check the time slice.
+            // Force a time slice check, because throwing an exception takes as long as thousands of Lua instructions.
             _budget.Interrupt();
             if (e is SliceEndedException)
                 return RequestRestart(function, instructions);
@@ -279,7 +282,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
         return _stack.Count + 1;
     }
 
-    // Makes Lua raise the value on top of the stack when the current function has returned.
+    // Makes Lua raise the value on top of the stack as an error after the current library function returns.
     private void Raise()
     {
         lua_rawgeti(_thread, Registry, (long)LuaRegistry.Failure);
@@ -288,7 +291,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
         lua_toclose(_thread, -1);
     }
 
-    // Starts the abandoned function again. The stack holds the marker and the arguments.
+    // Restarts the aborted library function on a separate thread. The Lua stack holds the restart marker and the arguments.
     private void Restart()
     {
         var function = _abandoned!;
@@ -348,7 +351,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
             );
     }
 
-    // Pushes the script's hash, and then its function or its syntax error, onto the main stack.
+    // Pushes the script's hash onto the main Lua stack, followed by the compiled function or the syntax error.
     private bool TryPushCompiled(Script script)
     {
         lua_settop(_main, 1);

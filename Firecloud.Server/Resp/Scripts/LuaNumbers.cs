@@ -5,7 +5,9 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>Converts numbers as Lua 5.1 does with the C library on x86-64. All its numbers are floating-point numbers.</summary>
+/// <summary>
+/// Parses, formats and truncates numbers exactly as Lua 5.1 does on x86-64. In Lua 5.1, every number is a double.
+/// </summary>
 internal static class LuaNumbers
 {
     public const int MaxTextBytes = 32;
@@ -18,15 +20,19 @@ internal static class LuaNumbers
 
     public static long Truncate(double number) => number is >= -TwoToThe63 and < TwoToThe63 ? (long)number : long.MinValue;
 
-    /// <summary>Returns the bits of a number's conversion to an unsigned integer.</summary>
+    /// <summary>
+    /// Converts a number to an unsigned 64-bit integer as C does, and returns the result reinterpreted as a long.
+    /// </summary>
     public static long TruncateUnsigned(double number) =>
         number >= TwoToThe63 ? Truncate(number - TwoToThe63) ^ long.MinValue : Truncate(number);
 
-    /// <summary>Returns the part of a string that a C function would see.</summary>
+    /// <summary>Returns the bytes before the first zero byte, or the whole string if it contains no zero byte.</summary>
     public static ReadOnlySpan<byte> BeforeZero(ReadOnlySpan<byte> text) =>
         text.IndexOf((byte)0) is >= 0 and var length ? text[..length] : text;
 
-    /// <summary>Formats a number with 14 digits, as scripts see it, or with all 17 digits.</summary>
+    /// <summary>
+    /// Formats a number with 14 significant digits, as Lua's tostring does, or with 17 if an exact result is requested.
+    /// </summary>
     public static ReadOnlySpan<byte> Format(LuaStack lua, double number, Span<byte> buffer, bool isExact = false)
     {
         var magnitude = Math.Abs(number);
@@ -34,14 +40,14 @@ internal static class LuaNumbers
             return ((long)number).TryFormat(buffer, out var digits, provider: CultureInfo.InvariantCulture)
                 ? buffer[..digits]
                 : [];
-        // The shortest text that identifies a number is also its rounded text, unless it has too many digits.
+        // Fast path: if .NET's shortest round-trip format fits in 14 characters, it is identical to the output of "%.14g".
         var isPlain = !isExact && magnitude is >= 1e-4 and < 1e14;
         if (isPlain && number.TryFormat(buffer[..14], out var length, provider: CultureInfo.InvariantCulture))
             return buffer[..length];
         return lua.FormatNatively(isExact ? "%.17g"u8 : "%.14g"u8, number);
     }
 
-    /// <summary>Parses a number that white space may surround.</summary>
+    /// <summary>Parses a number, ignoring leading and trailing white space.</summary>
     public static bool TryParse(LuaStack lua, ReadOnlySpan<byte> text, out double number)
     {
         lua.Budget.Charge(text.Length / 4);
@@ -49,7 +55,9 @@ internal static class LuaNumbers
         return Scan(lua, text, out number) == text.Length && !text.IsEmpty;
     }
 
-    /// <summary>Parses the number at the start of a text as strtod does, and returns its length, or 0 if there is none.</summary>
+    /// <summary>
+    /// Parses a number at the start of the text as strtod does. Returns the number of bytes consumed, or 0 if parsing fails.
+    /// </summary>
     public static int Scan(LuaStack lua, ReadOnlySpan<byte> text, out double number)
     {
         var start = text is [(byte)'-' or (byte)'+', ..] ? 1 : 0;
@@ -58,7 +66,7 @@ internal static class LuaNumbers
         return length == 0 ? 0 : start + length;
     }
 
-    /// <summary>Parses an integer as strtoul does: the result is unsigned, and is the largest value after an overflow.</summary>
+    /// <summary>Parses an unsigned integer as strtoul does. On overflow, the result is the maximum 64-bit value.</summary>
     public static bool TryParse(ReadOnlySpan<byte> text, int radix, out double number)
     {
         text = BeforeZero(text).Trim(WhiteSpace);
@@ -66,7 +74,7 @@ internal static class LuaNumbers
         digits = radix == 16 && StartsWith(digits, "0x") ? digits[2..] : digits;
         var magnitude = UInt128.Zero;
         var significant = digits.TrimStart((byte)'0');
-        foreach (var digit in significant[..Math.Min(significant.Length, 65)]) // This many digits overflow in every radix.
+        foreach (var digit in significant[..Math.Min(significant.Length, 65)]) // 65 digits overflow in any radix.
             magnitude = magnitude > ulong.MaxValue ? magnitude : (magnitude * (uint)radix) + (uint)GetDigit(digit);
         number = magnitude > ulong.MaxValue ? ulong.MaxValue : (ulong)(text is [(byte)'-', ..] ? -magnitude : magnitude);
         return !digits.IsEmpty && SkipDigits(digits, 0, radix) == digits.Length;
@@ -86,7 +94,8 @@ internal static class LuaNumbers
         }
         if (StartsWith(text, "0x") && SkipNumeral(text, 2, 16, 'p') is > 2 and var end)
         {
-            // Without an exponent, Lua 5.4 would parse an integer, which wraps around.
+            // Append an exponent if there is none, because Lua 5.4 would otherwise parse the text as an integer, which can
+            // overflow.
             var exponent = text[..end].ContainsAny("pP"u8) ? "\0"u8 : "p0\0"u8;
             fixed (byte* numeral = (byte[])[.. text[..end], .. exponent])
                 Invariant.That(LuaApi.lua_stringtonumber(lua.L, numeral) != 0);
@@ -117,7 +126,7 @@ internal static class LuaNumbers
         return exponentEnd > exponentStart ? exponentEnd : end;
     }
 
-    // The search is vectorized, because a script cannot be suspended while a numeral is parsed.
+    // Uses a vectorized search to stay fast on long inputs, because a script cannot be suspended while a number is parsed.
     private static int SkipDigits(ReadOnlySpan<byte> text, int position, int radix) =>
         text[position..].IndexOfAnyExcept(DigitsByRadix[radix]) is >= 0 and var count ? position + count : text.Length;
 

@@ -5,7 +5,7 @@ using static Firecloud.Server.Resp.Scripts.LuaApi;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>A function that scripts or sandbox.lua can call.</summary>
+/// <summary>A Lua library function that is implemented in C#.</summary>
 /// <param name="Library">The table that contains the function. The table "host" is hidden from scripts.</param>
 /// <param name="Name">The name within that table.</param>
 /// <param name="Body">Reads the arguments from the stack, pushes the results and returns their number.</param>
@@ -16,19 +16,19 @@ namespace Firecloud.Server.Resp.Scripts;
 internal sealed record LuaFunction(string Library, string Name, Func<LuaStack, int> Body, bool IsRestartable = false);
 
 /// <summary>
-/// An error that a library function raises in the script, which can catch it. Each character stands for a byte.
+/// An error that a library function raises and that the Lua script can catch. The message is encoded as Latin-1.
 /// </summary>
 #pragma warning disable CA1032, CA1064 // The exception never leaves the interpreter.
 internal sealed class LuaErrorException(string message) : Exception(message);
 #pragma warning restore CA1032, CA1064
 
 /// <summary>
-/// The arguments and results of a library function, with the conversions of Lua 5.1. Its methods enforce the script's limits, and
-/// throw exceptions where Lua's own would raise an error.
+/// Gives library functions access to their arguments and results on the Lua stack, using Lua 5.1's conversion rules. The methods
+/// enforce the script's limits, and throw .NET exceptions instead of raising Lua errors.
 /// </summary>
 internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memory, LuaBudget budget)
 {
-    /// <summary>The number of values from which Lua 5.1 refuses to put them on the stack of a function.</summary>
+    /// <summary>Lua 5.1's limit on the number of values on the stack of a C function.</summary>
     public const int MaxValues = 8000;
 
     private const int InstructionsPerValue = 4;
@@ -42,12 +42,12 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
 
     public ScriptBuffer Buffer { get; } = new(memory.MaxBytes);
 
-    /// <summary>Gets a stack of the entries of the maps that are being encoded.</summary>
+    /// <summary>Gets the entries of the maps that are being encoded. A nested map's entries follow those of its parent.</summary>
     public List<MapEntry> Entries { get; } = [];
 
     public string FunctionName { get; set; } = "";
 
-    /// <summary>Gets or sets the number of arguments.</summary>
+    /// <summary>Gets or sets the number of arguments that were passed to the current library function.</summary>
     public int Count { get; set; }
 
     /// <summary>Gets or sets the RESP version that the script has selected with redis.setresp.</summary>
@@ -76,7 +76,9 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     /// <summary>Returns the type of the value at a stack index.</summary>
     public LuaType GetType(int index) => lua_type(thread, index);
 
-    /// <summary>Returns the type of an argument, which can be missing although results have been pushed.</summary>
+    /// <summary>
+    /// Returns the type of an argument, or None if the argument was not passed, even if a result now occupies that stack index.
+    /// </summary>
     public LuaType GetArgumentType(int position) => position > Count ? LuaType.None : GetType(position);
 
     public double ToNumber(int index) => lua_tonumberx(thread, index, null);
@@ -85,17 +87,17 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
 
     public void Pop(int count = 1) => lua_settop(thread, -count - 1);
 
-    /// <summary>Counts the conversion of one value of the given size.</summary>
+    /// <summary>Charges the script's instruction budget for processing one value of the given size.</summary>
     public void ChargeValue(long bytes = 0) => budget.Charge(InstructionsPerValue + (bytes / BytesPerInstruction));
 
     public LuaErrorException BadArgument(int position, string reason) =>
         new($"bad argument #{position} to '{FunctionName}' ({reason})");
 
-    /// <summary>Returns an argument that must be a string or a number. A number is replaced with its text.</summary>
+    /// <summary>Returns a string argument. A numeric argument is converted to a string in place.</summary>
     public ReadOnlySpan<byte> GetString(int position) =>
         GetArgumentType(position) is LuaType.String or LuaType.Number ? ToText(position) : throw WrongType(position, "string");
 
-    /// <summary>Returns the string or the number at a stack index. A number is replaced with its text.</summary>
+    /// <summary>Returns the string at a stack index. A number is converted to a string in place.</summary>
     public ReadOnlySpan<byte> ToText(int index)
     {
         if (GetType(index) == LuaType.Number)
@@ -142,7 +144,7 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     }
 
     /// <summary>
-    /// Pushes the contents of <see cref="Buffer"/>, which count toward the memory limit while both copies exist.
+    /// Pushes the contents of <see cref="Buffer"/> as a Lua string. Both the buffer and the copy count toward the memory limit.
     /// </summary>
     public int PushBuffer()
     {
@@ -151,7 +153,7 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
         return 1;
     }
 
-    /// <summary>Pushes a table, and makes sure that the stack can also take one of its entries.</summary>
+    /// <summary>Pushes a new table, and reserves stack space for pushing a key and a value.</summary>
     public void PushTable(int items = 0, int fields = 0)
     {
         items = Math.Min(items, LuaAllocator.MaxHashEntries);
@@ -160,16 +162,16 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
         lua_createtable(thread, items, Math.Min(fields, byte.MaxValue));
     }
 
-    /// <summary>Pops a value, and stores it under an index of the table at a stack index.</summary>
+    /// <summary>Pops a value, and stores it at the given integer key in the table at the given stack index.</summary>
     public void SetItem(int table, long index)
     {
-        // Lua doubles a full array.
+        // Check the memory limit first if the table's array part may be full, because Lua will then double its size.
         if (index > byte.MaxValue && BitOperations.IsPow2(index - 1))
             Reserve(Math.Min((index - 1) * ValueBytes, memory.Bytes));
         lua_rawseti(thread, table, index);
     }
 
-    /// <summary>Pops a key and a value, and stores them in the table below them.</summary>
+    /// <summary>Pops a key and a value, and stores them in the table that is directly below them on the Lua stack.</summary>
     public void SetField()
     {
         var keyType = GetType(-2);
@@ -178,17 +180,17 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
         lua_rawset(thread, -3);
     }
 
-    /// <summary>Makes sure that the given number of values and a few more can be pushed.</summary>
+    /// <summary>Ensures that the Lua stack has space for the given number of values, plus a few spare slots.</summary>
     public void EnsureSlots(int count = 0)
     {
-        memory.MayRefuse = true; // This function reports a failure through its result.
+        memory.MayRefuse = true; // Safe, because lua_checkstack returns 0 instead of raising an error.
         var hasGrown = lua_checkstack(thread, count + 8) != 0;
         memory.MayRefuse = false;
         if (!hasGrown)
             throw LuaInterpreter.CreateMemoryError(memory.MaxBytes);
     }
 
-    /// <summary>Stops the script unless the Lua state may grow by the given size.</summary>
+    /// <summary>Stops the script if allocating the given number of bytes would exceed its memory limit.</summary>
     public void Reserve(long bytes)
     {
         if (memory.Bytes + bytes <= memory.MaxBytes)
@@ -207,7 +209,7 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     public ReadOnlySpan<byte> FormatNatively(ReadOnlySpan<byte> specification, double number, long? integer = null)
     {
         budget.Charge(16 * InstructionsPerValue);
-        lua_settop(main, 1); // Only the script's thread remains.
+        lua_settop(main, 1); // Clear the main stack, except for the reference to the script's Lua thread.
         lua_rawgeti(main, Registry, (long)LuaRegistry.NativeFormat);
         PushString(main, specification);
         if (integer is not null)

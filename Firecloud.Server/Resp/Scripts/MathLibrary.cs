@@ -5,12 +5,13 @@ using System.Text;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>The math library of Lua 5.1, and LuaBitOp, which operates on signed 32-bit integers.</summary>
+/// <summary>Implements Lua 5.1's math library and the LuaBitOp library, which operates on signed 32-bit integers.</summary>
 internal static class MathLibrary
 {
     private const double RadiansPerDegree = Math.PI / 180;
 
-    // Adding this number rounds to the nearest even integer, and leaves it in the low bits.
+    // Adding this constant (2^52 + 2^51) rounds a double to the nearest integer, and leaves that integer in the low mantissa
+    // bits.
     private const double RoundingBias = 6755399441055744.0;
 
     public static readonly LuaFunction[] Functions =

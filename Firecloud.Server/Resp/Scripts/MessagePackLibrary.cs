@@ -5,7 +5,7 @@ using static Firecloud.Server.Resp.Scripts.LuaApi;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>The functions of lua-cmsgpack.</summary>
+/// <summary>Implements the lua-cmsgpack library, which encodes and decodes MessagePack for Lua scripts.</summary>
 internal static class MessagePackLibrary
 {
     public static readonly LuaFunction[] Functions =
@@ -16,7 +16,7 @@ internal static class MessagePackLibrary
         new("cmsgpack", "unpack_limit", lua => Unpack(lua, lua.GetInteger(2), lua.GetInteger(3, 0)), IsRestartable: true),
     ];
 
-    // Deeper tables are encoded as nil.
+    // Tables that are nested deeper than this limit are encoded as nil.
     private const int MaxPackedDepth = 16;
     private const int MaxUnpackedDepth = 2000;
 
@@ -41,7 +41,7 @@ internal static class MessagePackLibrary
         }
         var writer = new MessagePackWriter(lua.Buffer);
         var number = type == LuaType.Number ? lua.ToNumber(index) : 0;
-        // A number has the shortest encoding that is exact.
+        // Numbers are written in the shortest encoding that represents them exactly.
         if (type == LuaType.String)
             writer.WriteString(text);
         else if (type == LuaType.Boolean)
@@ -94,7 +94,8 @@ internal static class MessagePackLibrary
         TableEntries.SortEntries(lua, firstEntry);
     }
 
-    // Returns up to a number of values. As in Redis, the next offset precedes them unless both numbers are 0.
+    // Decodes at most `limit` values, starting at `offset`, or all values if both are 0. As in Redis, a partial decode also
+    // returns the next offset as its first result.
     private static int Unpack(LuaStack lua, long limit, long offset)
     {
         var text = lua.GetString(1);
@@ -172,7 +173,7 @@ internal static class MessagePackLibrary
                 lua.PushNil();
                 break;
             case MessagePackType.Integer when reader.NextCode == MessagePackCode.UInt64:
-                lua.Push((long)reader.ReadUInt64()); // Redis reads the highest bit as the sign.
+                lua.Push((long)reader.ReadUInt64()); // Like Redis, interpret the value as a signed integer.
                 break;
             default:
                 lua.Push(reader.ReadDouble()); // This rejects binary values and extensions, as Redis does.

@@ -3,7 +3,10 @@ using KeraLua;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>The string functions that use patterns. sandbox.lua adds gmatch, and gsub with a function or a table.</summary>
+/// <summary>
+/// Implements the Lua string functions that use patterns. The variants that need Lua code (gmatch, and gsub with a function or a
+/// table) are completed in sandbox.lua.
+/// </summary>
 internal static class PatternLibrary
 {
     public static readonly LuaFunction[] Functions =
@@ -43,8 +46,8 @@ internal static class PatternLibrary
         return lua.PushNil();
     }
 
-    // Takes a text, a pattern, a position and whether the pattern may have an anchor. Returns the first and last position of the
-    // next match, and its captures.
+    // Finds the next match, and returns its start position, end position and captures. The Lua arguments are the text, the
+    // pattern, the position to search from, and whether a leading ^ anchors the pattern.
     private static int Search(LuaStack lua)
     {
         var text = lua.GetString(1);
@@ -56,7 +59,8 @@ internal static class PatternLibrary
             : 0;
     }
 
-    // Implements gsub with a string. For a function or a table, it only returns the maximum number of replacements.
+    // Implements gsub for a string replacement. If the replacement is a function or a table, this method only returns the maximum
+    // number of replacements, and sandbox.lua performs them.
     private static int Substitute(LuaStack lua)
     {
         var text = lua.GetString(1);

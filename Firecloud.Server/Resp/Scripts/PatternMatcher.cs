@@ -3,8 +3,8 @@ using System.Runtime.CompilerServices;
 namespace Firecloud.Server.Resp.Scripts;
 
 /// <summary>
-/// Matches a pattern of Lua 5.1 by backtracking, and charges every step to the script. As in Lua, a malformed part of the pattern
-/// is an error only when matching reaches it. See section 5.4.1 of the Lua 5.1 manual.
+/// Matches Lua 5.1 patterns by backtracking, and charges every step to the script's instruction budget. As in Lua, a malformed
+/// part of the pattern is an error only when matching reaches it. See section 5.4.1 of the Lua 5.1 manual.
 /// </summary>
 internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOnlySpan<byte> pattern, bool mayBeAnchored = true)
 {
@@ -12,7 +12,7 @@ internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOn
     private const int MaxCaptures = 32;
     private const int MaxDepth = 2000;
 
-    // The lengths of a capture that is still open, and of one that captures its position.
+    // Special length values that mark a capture that is still open and a position capture, "()".
     private const int Unfinished = -1;
     private const int Position = -2;
 
@@ -21,10 +21,10 @@ internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOn
     private Captures _captures;
     private int _captureCount;
 
-    /// <summary>Gets the offset of the last match.</summary>
+    /// <summary>Gets the offset at which the most recent match starts.</summary>
     public int Start { get; private set; }
 
-    /// <summary>Gets the offset after the last match.</summary>
+    /// <summary>Gets the exclusive end offset of the most recent match.</summary>
     public int End { get; private set; }
 
     public bool IsAnchored { get; } = mayBeAnchored && pattern is [(byte)'^', ..];
@@ -42,7 +42,10 @@ internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOn
         return false;
     }
 
-    /// <summary>Pushes the captures, and returns their number. A pattern without captures can push the whole match.</summary>
+    /// <summary>
+    /// Pushes the captures onto the Lua stack, and returns their count. If the pattern has no captures and
+    /// <paramref name="defaultsToMatch"/> is true, pushes the whole match instead.
+    /// </summary>
     public readonly int PushCaptures(bool defaultsToMatch)
     {
         var count = defaultsToMatch ? Math.Max(1, _captureCount) : _captureCount;
@@ -84,7 +87,7 @@ internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOn
         return isMember is null ? character == letter : isMember == letter >= 'a';
     }
 
-    // Tests a character against a single character, a class or a set.
+    // Returns true if a character matches one pattern item: a literal, a class such as %d, or a set such as [a-z].
     private readonly bool IsMatch(byte character, ReadOnlySpan<byte> item)
     {
         if (item.Length <= 2)

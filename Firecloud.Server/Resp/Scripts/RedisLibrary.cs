@@ -6,7 +6,7 @@ using static Firecloud.Server.Resp.Scripts.LuaApi;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>Converts between RESP and Lua values by the rules of Redis, and implements parts of the redis library.</summary>
+/// <summary>Converts between RESP and Lua values as Redis does, and implements parts of the Lua "redis" library.</summary>
 internal static class RedisLibrary
 {
     public static readonly LuaFunction[] Functions =
@@ -20,7 +20,7 @@ internal static class RedisLibrary
     private const int MaxDepth = 1000;
     private const int InstructionsPerCall = 32;
 
-    /// <summary>Pushes the response that the buffer holds.</summary>
+    /// <summary>Converts the RESP response in the buffer to a Lua value, and pushes it onto the Lua stack.</summary>
     public static int PushResponse(LuaStack lua)
     {
         lua.Budget.Charge(InstructionsPerCall);
@@ -181,7 +181,7 @@ internal static class RedisLibrary
         lua.Buffer.Write("\r\n"u8);
     }
 
-    // RESP2 has no type for these numbers, and sends them as bulk strings.
+    // Writes a double or a big number. RESP2 has no such types, so RESP2 clients receive a bulk string.
     private static void WriteNumeral(LuaStack lua, RespWriter writer, char kind, ReadOnlySpan<byte> text)
     {
         if (writer.Protocol == 2)
@@ -219,7 +219,7 @@ internal static class RedisLibrary
         }
     }
 
-    // An array ends before its first nil.
+    // Writes a Lua table as a RESP array. As in Redis, the array ends at the first nil element.
     private static void WriteItems(LuaStack lua, RespWriter writer, int table, int depth)
     {
         var count = 0;

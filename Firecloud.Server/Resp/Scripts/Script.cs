@@ -19,9 +19,9 @@ internal sealed partial class Script
     private const int MaxLocals = 2048;
 
     // Prepended to every script to receive its arguments: the globals, helpers for the operators .., # and %, and a table that
-    // records the line of the latest return statement (see sandbox.lua). _ENV is local, so that a script cannot replace the
-    // globals of its later runs. The semicolon prevents a script from extending this statement, in which the local _ENV is not
-    // yet in scope.
+    // records the line of the latest return statement (see sandbox.lua).
+    // _ENV is declared local so that a script cannot replace the globals for its later runs. The semicolon stops the script's
+    // text from continuing this statement, where the local _ENV is not yet in scope.
     private const string Prologue = "local _ENV, __join, __len51, __mod51, __returned = ...; ";
 
     private Script(string hash, ReadOnlyMemory<byte> source, bool isReadOnly)
@@ -174,9 +174,9 @@ internal sealed partial class Script
             _ => token,
         };
 
-    // Matches a long string or comment, a line comment, a quoted string, a name, a number, a run of dots or colons, %, or #,
-    // which includes its operand if that is only a name. An unterminated string extends to the end, so that the time is linear.
-    // The tokens must end where those of Lua do, or the limits could be evaded.
+    // Matches one Lua token: a string, a comment, a name, a number, a run of dots or colons, or the % or # operator. A # token
+    // includes its operand if the operand is a simple name. An unterminated string extends to the end of the source, which keeps
+    // matching linear. Token boundaries must be the same as in Lua's lexer, or a script could evade its limits.
     [GeneratedRegex(
         """(?:--)?\[(=*)\[.*?(?:\]\1\]|\z)|--[^\r\n]*|"(?>[^"\\]+|\\.)*"?|'(?>[^'\\]+|\\.)*'?|[A-Za-z_][A-Za-z0-9_]*|0[xX](?:[pP][+-]|[A-Za-z0-9_.])*|\.?[0-9](?:[eE][+-]|[A-Za-z0-9_.])*|\.{2,3}|::|#(?>[A-Za-z_][A-Za-z0-9_]*)(?=\s*(?:[A-Za-z)\]},;+*/%<>=~]|-[^-]|\.\.|\z))|[#%]""",
         RegexOptions.Singleline

@@ -4,12 +4,12 @@ using KeraLua;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>An encoded entry of a map, and its position in the order of the keys.</summary>
+/// <summary>The location and sort key of an encoded map entry in the output buffer.</summary>
 /// <param name="Start">The offset of the entry in the buffer.</param>
 /// <param name="End">The offset after the entry.</param>
-/// <param name="Name">The part of the buffer by which string keys are ordered.</param>
+/// <param name="Name">The range of the buffer that is compared to sort string keys.</param>
 /// <param name="KeyType">The type of the key, which is compared first.</param>
-/// <param name="Number">The value by which other keys are ordered.</param>
+/// <param name="Number">The value that is compared to sort non-string keys.</param>
 internal readonly record struct MapEntry(int Start, int End, Range Name, LuaType KeyType = LuaType.String, double Number = 0);
 
 /// <summary>Holds the string or the response that a library function is building, up to the memory limit of a script.</summary>
@@ -18,7 +18,7 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
     private const int InitialBytes = 4096;
     private const int MaxIdleBytes = 128 << 10;
 
-    // The shared pool would keep arrays of any size for each thread and processor, outside all memory limits.
+    // Use a private pool, because ArrayPool.Shared retains large arrays per thread and per core, outside any memory limit.
     private static readonly ArrayPool<byte> Pool = ArrayPool<byte>.Create(maxArrayLength: 1 << 20, maxArraysPerBucket: 8);
 
     private byte[] _bytes = Pool.Rent(InitialBytes);
@@ -31,7 +31,7 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
 
     public ReadOnlyMemory<byte> Memory => _bytes.AsMemory(0, Length);
 
-    /// <summary>Releases the memory of a large result.</summary>
+    /// <summary>Clears the buffer, and shrinks it if it has grown large.</summary>
     public void Trim()
     {
         Length = 0;
@@ -43,7 +43,7 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
 
     public void Write(ReadOnlySpan<byte> bytes) => bytes.CopyTo(Append(bytes.Length));
 
-    /// <summary>Extends the contents, and returns the added bytes, which the caller must set.</summary>
+    /// <summary>Appends the given number of uninitialized bytes, and returns them for the caller to fill.</summary>
     public Span<byte> Append(long count)
     {
         Ensure(count);
@@ -52,8 +52,8 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
     }
 
     /// <summary>
-    /// Sorts the last entries of the buffer by their keys. The order of a table's keys differs between interpreters, but scripts
-    /// compare the encodings of equal tables.
+    /// Sorts the map entries at the end of the buffer by key. Lua's iteration order differs between interpreters, but scripts
+    /// expect equal tables to have equal encodings.
     /// </summary>
     public void Sort(Span<MapEntry> entries, LuaBudget budget)
     {

@@ -3,7 +3,7 @@ using System.Globalization;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>The string library of Lua 5.1, without the functions that use patterns.</summary>
+/// <summary>Implements Lua 5.1's string library, except for the functions that use patterns.</summary>
 internal static class StringLibrary
 {
     public static readonly LuaFunction[] Functions =
@@ -21,12 +21,13 @@ internal static class StringLibrary
 
     private const int MaxFlags = 5;
 
-    // Lua 5.1 copies a string of this length itself. It passes a shorter one to the C library, which stops at a zero byte.
+    // For "%s", Lua 5.1 copies strings of at least this length unchanged. Shorter strings go through sprintf, which truncates
+    // them at the first zero byte.
     private const int MinCopiedBytes = 100;
 
     private static readonly SearchValues<byte> QuotedCharacters = SearchValues.Create("\"\\\n\r\0"u8);
 
-    /// <summary>Converts a position that can count from the end to one that counts from 1 at the start.</summary>
+    /// <summary>Converts a Lua string position, which counts from the end if it is negative, to a 1-based position.</summary>
     public static long FromStart(long position, int length) => position < 0 ? Math.Max(0, position + length + 1) : position;
 
     private static ReadOnlySpan<byte> Slice(ReadOnlySpan<byte> text, long first, long last)
@@ -106,7 +107,7 @@ internal static class StringLibrary
         return lua.PushBuffer();
     }
 
-    // Returns the length of the conversion specification, which starts after its percent sign.
+    // Formats one argument, and returns the length of its format specifier, excluding the percent sign.
     private static int WriteConversion(LuaStack lua, ReadOnlySpan<byte> template, int position)
     {
         if (position > lua.Count)
@@ -184,7 +185,7 @@ internal static class StringLibrary
         return size;
     }
 
-    // Lua 5.4 rejects the flags that have no effect on a conversion, so they are omitted.
+    // Formats a number with Lua 5.4's string.format. Flags that have no effect are omitted, because Lua 5.4 rejects them.
     private static void WriteNumber(
         LuaStack lua,
         ReadOnlySpan<byte> flags,

@@ -4,7 +4,9 @@ using KeraLua;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>Roberto Ierusalimschy's struct library, with the type sizes of a 64-bit little-endian machine.</summary>
+/// <summary>
+/// Implements the Lua struct library that Redis includes, with the type sizes of a 64-bit little-endian machine.
+/// </summary>
 internal static class StructLibrary
 {
     public static readonly LuaFunction[] Functions =
@@ -60,7 +62,8 @@ internal static class StructLibrary
         var offset = lua.GetInteger(3, 1) is >= 1 and var start
             ? start - 1
             : throw lua.BadArgument(3, "offset must be 1 or greater");
-        // Redis checks the offset after the size of the first field, but before any other part of the format.
+        // Match the order of Redis's errors: it checks the offset after parsing the first field's size, but before validating the
+        // rest of the format string.
         if (offset > data.Length && lua.GetString(1) is [not ((byte)'i' or (byte)'I' or (byte)'c'), ..])
             throw lua.BadArgument(2, "data string too short");
         while (field.MoveNext(offset))
@@ -84,14 +87,14 @@ internal static class StructLibrary
         return lua.Top - lua.Count;
     }
 
-    // The size of a field c0 is the previous value.
+    // Pops the previously unpacked value, which the "c0" format option uses as the length of its string.
     private static long PopSize(LuaStack lua)
     {
         var size = lua.Top > lua.Count && lua.GetType(-1) == LuaType.Number ? lua.ToNumber(-1) : double.NaN;
         if (double.IsNaN(size) && (lua.Top == lua.Count || !LuaNumbers.TryParse(lua, lua.ToText(-1), out size)))
             throw new LuaErrorException("format 'c0' needs a previous size");
         lua.Pop();
-        return size >= ulong.MaxValue ? 0 : LuaNumbers.Truncate(size); // The conversion overflows as in Redis on x64.
+        return size >= ulong.MaxValue ? 0 : LuaNumbers.Truncate(size); // Mimic Redis's overflow on x64.
     }
 
     private static double ToNumber(in Layout field, ReadOnlySpan<byte> bytes)

@@ -5,10 +5,13 @@ using static Firecloud.Server.Resp.Scripts.LuaApi;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>Counts, collects and sorts the entries of a table for an encoder.</summary>
+/// <summary>Counts, collects and sorts the entries of a Lua table for the JSON and MessagePack encoders.</summary>
 internal static class TableEntries
 {
-    /// <summary>Returns the number of entries, and the largest key if all keys are positive integers, or otherwise -1.</summary>
+    /// <summary>
+    /// Returns a Lua table's entry count and array length. The length is the largest key, or -1 if any key is not a positive
+    /// integer.
+    /// </summary>
     public static (int Count, double Length) Measure(LuaStack lua, int table)
     {
         var count = 0;
@@ -23,7 +26,9 @@ internal static class TableEntries
         return (count, length);
     }
 
-    /// <summary>Adds to <see cref="LuaStack.Entries"/>, which counts toward the memory limit.</summary>
+    /// <summary>
+    /// Adds an entry to <see cref="LuaStack.Entries"/>, and checks the script's memory limit before the list grows.
+    /// </summary>
     public static void AddEntry(LuaStack lua, MapEntry entry)
     {
         if (lua.Entries.Count == lua.Entries.Capacity)

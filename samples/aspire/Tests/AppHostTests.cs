@@ -10,7 +10,7 @@ public sealed class AppHostTests : IDisposable
     public void Dispose() => _deadline.Dispose();
 
     [Fact]
-    public async Task Both_clients_keep_counting_after_the_master_stops_and_after_a_restart_of_the_app_host()
+    public async Task Counter_shared_by_the_native_and_Redis_clients_survives_a_failover_and_an_app_host_restart()
     {
         var data = Directory.CreateTempSubdirectory();
         await using (var app = await StartAsync(data.FullName))

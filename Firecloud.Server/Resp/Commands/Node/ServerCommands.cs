@@ -139,7 +139,7 @@ internal static class ServerCommands
         : KeyEvents.AreClassesSupported(pair[1]) ? null
         : RefuseConfigSet(
             pair[0],
-            $"The events set, del, expired and evicted are always enabled, and no others fire. Use only the classes {KeyEvents.Classes} or A."
+            $"Only the set, del, expired and evicted keyspace events are supported, and they are always enabled. Set notify-keyspace-events to a combination of the flags {KeyEvents.Classes} and A."
         );
 
     private static CommandRefusal RefuseConfigSet(byte[] parameter, string advice) =>

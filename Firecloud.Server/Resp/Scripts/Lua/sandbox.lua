@@ -5,7 +5,7 @@
 local thread, RESTART, null = ...
 local type, next, rawget, rawset, select, tointeger, yield = type, next, rawget, rawset, select, math.tointeger, coroutine.yield
 
--- The globals of a script, and the contents of the tables that it must not change.
+-- The script's global variables, and the actual contents of its read-only tables.
 local globals, readonly = {}, {}
 local libraries = { _G = globals, host = {}, coroutine = {}, os = {} }
 
@@ -112,8 +112,8 @@ join = protect({
   end,
 })
 
--- Scripts receive no integers, whose arithmetic would wrap around. The host therefore rewrites `#a` as `length ^ a`, unless it
--- knows where the operand ends.
+-- Scripts must never see Lua 5.4 integers, because integer arithmetic wraps around. The host therefore rewrites `#a` as
+-- `length ^ a`, unless it knows where the operand ends.
 local length = protect({
   __pow = function(_, value)
     local kind = type(value)
@@ -142,7 +142,7 @@ for event, apply in pairs({
   end
 end
 
--- The remainder of Lua 5.4 differs in its rounding and in the sign of zero. The host rewrites `a % b` as `a % divisor ^ b`.
+-- Lua 5.4's % differs from Lua 5.1's in rounding and in the sign of zero, so the host rewrites `a % b` as `a % divisor ^ b`.
 local convert_and_get_remainder, divisor = arithmetic.__mod, nil
 
 function arithmetic.__mod(a)
@@ -375,7 +375,7 @@ local function stop_as_missing(name)
   host.stop("The script uses " .. name .. ", which Firecloud does not provide. Change the script so that it does not need it.")
 end
 
--- The functions that Redis has and Firecloud lacks. Only a call stops a script, so that it may copy them to variables.
+-- Stubs for the Redis functions that Firecloud does not support. Referencing a stub is allowed, but calling it stops the script.
 for library, names in pairs({
   _G = "gcinfo load loadstring",
   cjson = "decode_array_with_array_mt decode_invalid_numbers decode_max_depth encode_invalid_numbers encode_keep_buffer "
@@ -391,7 +391,7 @@ for library, names in pairs({
   end
 end
 
--- Parts of the messages of errors that Lua 5.4 raises and Lua 5.1 does not.
+-- Message fragments that identify errors that Lua 5.4 raises but Lua 5.1 does not.
 local NEWER_ERRORS = { "'for' step is zero", "has no integer representation", "non-closable value" }
 local MAX_NEWER_ERROR_BYTES = 256
 
@@ -418,7 +418,7 @@ end
 
 function globals.pcall(...) return finish_pcall(pcall(...)) end
 
--- The native xpcall runs its handler where the host cannot interrupt it.
+-- Reimplement xpcall, because the host cannot interrupt an error handler that the native xpcall runs.
 function globals.xpcall(body, handler)
   local function finish(succeeded, ...)
     if succeeded then return true, ... end
