@@ -28,7 +28,7 @@ public sealed partial class LayeringTests
         ["Firecloud.Host/Program.cs"] = "",
         // By convention, extension methods of IServiceCollection are in the namespace of that interface.
         ["Firecloud.Extensions/FirecloudServices.cs"] = "Microsoft.Extensions.DependencyInjection",
-        // Aspire's conventions prescribe the namespaces of resources and their extension methods.
+        // By Aspire convention, resources and their extension methods are in Aspire's own namespaces.
         ["Firecloud.Aspire.Hosting/FirecloudBuilderExtensions.cs"] = "Aspire.Hosting",
         ["Firecloud.Aspire.Hosting/FirecloudResource.cs"] = "Aspire.Hosting.ApplicationModel",
         // Applications need only one using directive for the extension methods of Akka.Hosting.

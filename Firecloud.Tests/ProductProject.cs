@@ -36,7 +36,10 @@ internal sealed class ProductProject
 
     public string RootNamespace => _file.Descendants("RootNamespace").SingleOrDefault()?.Value ?? Name;
 
-    /// <summary>Gets whether the tests can load the project. The other projects are tested as built artifacts.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the tests can load the project's assembly. Projects that cannot be loaded are tested
+    /// through their build output.
+    /// </summary>
     public bool HasAssembly => Name is not ("lib739kv" or "Firecloud.Aspire.Hosting");
 
     /// <summary>Gets the names of the projects that the project file references directly.</summary>

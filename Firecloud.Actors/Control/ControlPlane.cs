@@ -12,8 +12,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Actors.Control;
 
 /// <summary>
-/// Runs the control plane's actor system on a member or spare node, and restarts that system when Akka.Cluster downs it or
-/// runs no singleton. This type is thread-safe.
+/// Runs the control plane's actor system on a member or spare node. Restarts the actor system if Akka.Cluster downs it or if no
+/// node runs the cluster singleton. This type is thread-safe.
 /// </summary>
 internal sealed class ControlPlane
 {
@@ -22,7 +22,7 @@ internal sealed class ControlPlane
     private const int FirstCleanupDelay = 10;
     private const int JoinTimeout = 20;
     private const int RetryDelay = 5;
-    private const int SingletonTimeout = 30; // Twice the time in which Akka.Cluster moves it from an unreachable node.
+    private const int SingletonTimeout = 30; // Twice the time that Akka.Cluster needs to fail over the singleton.
     private const int SplitConfirmations = 3;
 
     private const int OtherContacts = 4;
@@ -177,8 +177,8 @@ internal sealed class ControlPlane
             cancellationToken
         );
 
-    // Returns the control address of a node whose Akka cluster runs the singleton, or the system's own address if this node must
-    // bootstrap the Akka cluster.
+    // Returns the address of a seed node whose Akka cluster runs the cluster singleton. Returns the local address if this node
+    // must bootstrap a new Akka cluster.
     private async Task<string> FindContactAsync(ControlSystem system, CancellationToken cancellationToken)
     {
         for (var round = 0; ; round++)
@@ -194,7 +194,8 @@ internal sealed class ControlPlane
                 .ToList();
             if (joined.Find(other => other!.BalancerNode is not null) is { } contact)
                 return contact.Address;
-            // An Akka cluster without a singleton soon either starts one or dissolves, unless new nodes keep it alive.
+            // If an Akka cluster exists but has no singleton, keep waiting instead of joining it or bootstrapping another one.
+            // That cluster will soon start a singleton or shut down, and joining it could prevent the shutdown.
             if (joined.Count > 0)
                 round = -1;
             // Only a member of cell 0 that reaches a quorum may bootstrap the Akka cluster, so an isolated node never does.
@@ -224,7 +225,8 @@ internal sealed class ControlPlane
         {
             var status = Publish(system);
             var nowMs = TimeProvider.System.MonotonicMs();
-            // Akka.Cluster does not resolve every failure. For example, it never replaces a singleton that has stopped.
+            // Restart the actor system if the singleton is missing for too long. Akka.Cluster does not recover from every
+            // failure; for example, it never replaces a singleton that has stopped.
             if (status.BalancerNode is not null)
                 singletonSeenMs = nowMs;
             else if (nowMs - singletonSeenMs > SingletonTimeout * Interval.TotalMilliseconds)

@@ -37,7 +37,8 @@ internal sealed class ControlSystem
     public ControlSystem(ActorSystem owner, NodeSettings settings, long? freeBytes)
     {
         System = AkkaOverUdp.CreateSystem(Name, CreateConfig(owner.Settings.Config, settings, freeBytes));
-        PeerDirectory.For(System).IsIdle = true; // Gossip opens a session with every node, and rarely uses it.
+        // Send fewer keep-alives, because gossip opens a session with every node but rarely uses it.
+        PeerDirectory.For(System).IsIdle = true;
         _cluster = Cluster.Get(System);
         if (owner.Scheduler is SleepingScheduler scheduler)
             ((SleepingScheduler)System.Scheduler).SharedTimer = scheduler.SharedTimer;

@@ -53,8 +53,8 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
             .Tell(new Frame(Codec.AnyCluster.Encode(new CleanupRequest())), ActorRefs.NoSender);
 
     /// <summary>
-    /// Closes the associations with the nodes that have been queried, which stops their keep-alives. Only a spare may call this
-    /// method, because a member's requests share these associations.
+    /// Closes the connections to all queried nodes, which stops the keep-alive traffic. Call this method only on a spare node,
+    /// because a cluster member also uses these connections for client requests.
     /// </summary>
     public void Disconnect()
     {

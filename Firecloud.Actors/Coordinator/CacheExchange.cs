@@ -7,7 +7,7 @@ using Firecloud.Protocol.Space;
 
 namespace Firecloud.Actors.Coordinator;
 
-/// <summary>Shares the use of cache entries with the other members, and selects the member that evicts.</summary>
+/// <summary>Sends cache access times to the other members, and selects the member that is responsible for eviction.</summary>
 internal sealed class CacheExchange
 {
     private MemberSet _informed;
@@ -15,7 +15,8 @@ internal sealed class CacheExchange
 
     public void OnViewChanged(NodeContext node, MembershipViewChanged view, long nowMs)
     {
-        // A new epoch alone does not make a member miss reports.
+        // Members that are only installing a new epoch have not missed any access reports, so do not resend the recency table to
+        // them.
         var informed = (view.Usable | (view.Installing & _informed)).Without(node.Self);
         node.Recency?.StartTransfer(informed - _informed);
         _informed = informed;
@@ -23,7 +24,10 @@ internal sealed class CacheExchange
             _warmUpEndMs = Math.Min(_warmUpEndMs, nowMs + WarmingUpMembers.WarmUpMs);
     }
 
-    /// <summary>Sends the reports that are due, and returns true if a transfer of the table is in progress.</summary>
+    /// <summary>
+    /// Sends the pending cache access reports to the other members. Returns true if a transfer of the whole recency table is
+    /// still in progress.
+    /// </summary>
     public bool OnTick(NodeContext node, long nowMs)
     {
         if (node.Recency is not { } recency)
@@ -34,8 +38,8 @@ internal sealed class CacheExchange
     }
 
     /// <summary>
-    /// Returns true if this node evicts for its cell. A full member may lack the newest entries, and one that is warming up may
-    /// not have received the table yet, so they evict only if no other member can.
+    /// Returns true if this node is responsible for cache eviction in its cell. Members that have a full store or are still
+    /// warming up are chosen only as a last resort, because they may lack recent entries or access times.
     /// </summary>
     public bool IsEvictor(NodeContext node, MembershipViewChanged view, CacheAdmission caches, long nowMs)
     {

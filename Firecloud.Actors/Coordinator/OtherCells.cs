@@ -60,7 +60,8 @@ internal sealed class OtherCells
     /// <summary>Handles a frame if it is a response from a member of another cell, and returns false otherwise.</summary>
     public bool TryHandle(Frame frame, IActorRef sender)
     {
-        // A new cell can announce its primary before this node has learned of the cell.
+        // Ignore heartbeats from unknown members, because a new cell can announce its primary before this node has learned that
+        // the cell exists.
         if (IsHeartbeat(frame) && !Links.Contains(ToMember(sender.Path.Address)))
             return true;
         if (

@@ -143,8 +143,8 @@ internal sealed class RequestTraces
         }
         if (item.Key != default)
             return _byKey.GetValueOrDefault(item.Key);
-        // The Confirm of the log ballot serves all pending reads, so it is recorded in the trace of an arbitrary request. Those
-        // of the other shards belong to a takeover.
+        // A Confirm message for the commit log is shared by all pending reads, so attribute it to the trace of any one request. A
+        // Confirm for another shard is part of an ownership change and has no request trace.
         return item.Shard == LogSlots.Shard ? _byKey.Values.FirstOrDefault() : null;
     }
 

@@ -5,7 +5,10 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Load;
 
-/// <summary>Keeps the latest slow requests of each user, and the slowest of five minutes. This class is thread-safe.</summary>
+/// <summary>
+/// Stores the most recent slow requests of each user, and the slowest requests of the last five minutes. This class is
+/// thread-safe.
+/// </summary>
 /// <param name="time">The clock of the node.</param>
 internal sealed class SlowLog(TimeProvider time)
 {
@@ -18,7 +21,7 @@ internal sealed class SlowLog(TimeProvider time)
 
     private readonly Lock _lock = new();
     private readonly Dictionary<string, Queue<SlowRequest>> _byUser = [];
-    private List<SlowRequest> _candidates = []; // The entries that GetSlowest may return, now or later.
+    private List<SlowRequest> _candidates = []; // The entries from which GetSlowest selects its result.
     private long _nextId;
 
     public void Add(in ServedRequest request)
@@ -49,7 +52,7 @@ internal sealed class SlowLog(TimeProvider time)
         }
     }
 
-    /// <summary>Returns the slowest requests of the last five minutes, however many requests have followed them.</summary>
+    /// <summary>Returns the slowest requests of the last five minutes, even if they have left the per-user logs.</summary>
     public SlowRequest[] GetSlowest()
     {
         lock (_lock)
@@ -77,11 +80,13 @@ internal sealed class SlowLog(TimeProvider time)
         }
     }
 
-    // Each period keeps its own slowest entries, so that they can replace slower entries that expire earlier.
+    // Keeps the slowest entries of each 10-second period, so that newer entries are still available when older, slower ones
+    // expire.
     private void PruneCandidates()
     {
         var nowMs = time.UnixMs();
-        var recent = _candidates.Where(entry => Math.Abs(nowMs - entry.AtMs) <= MaxAgeMs); // The clock can step backward.
+        // Use the absolute difference, because the wall clock can jump backward.
+        var recent = _candidates.Where(entry => Math.Abs(nowMs - entry.AtMs) <= MaxAgeMs);
         _candidates = [.. recent.GroupBy(entry => entry.AtMs / PeriodMs).SelectMany(LoadStatus.SelectSlowest)];
     }
 

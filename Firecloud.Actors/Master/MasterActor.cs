@@ -169,7 +169,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             Self
         );
 
-    // Other cells redirect Redis Cluster clients to this cell's primary. Polling for it would grow with the number of cells.
+    // Notifies the other cells when this cell's Redis Cluster addresses change, so that they can redirect clients here. The
+    // addresses are pushed because polling traffic would grow with the number of cells.
     private void AnnouncePrimary()
     {
         if (_node.Service.ClusterAddresses.SequenceEqual(_announcedAddresses))
@@ -189,7 +190,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         var isReady =
             _membershipView is { State: NodeState.Voting } view && !view.Demoted.Contains(_node.Self) && !_node.IsWarmingUp;
         var version = UdpTransport.FindPeer(Context.System, recipient.Path.Address)?.Version ?? 0;
-        // If the members reported the smallest limits to each other, a limit could never rise again.
+        // Send members this node's configured limits, and send clients the cell-wide minimum. If members exchanged the minimum, a
+        // limit could never be raised.
         var limits = _node.IsMemberAddress(recipient.Path.Address) ? _node.Settings.Limits : _node.Limits;
         return new ConfigurationReply(_node.Self, _node.Configuration, limits.ForVersion(version), isReady)
         {

@@ -19,7 +19,8 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
 {
     private const int MaxClients = 100;
 
-    // A cell that gets no response sends its map to another member every second.
+    // How long the fault is reported after a cluster map arrives from a different cluster. The sender retries with another member
+    // every second, so the fault stays visible while the conflict lasts.
     private const int ForeignMapTimeoutMs = 30_000;
 
     private readonly ActorSystem _system = system;
@@ -39,15 +40,16 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
     }
 
     /// <summary>
-    /// Reports a fault while another cluster sends a map that lists this cell. Members that have lost their stores and have
-    /// started a second cluster have no other evidence of the first one.
+    /// Reports a fault if a cluster map from a different cluster lists this cell. This detects members that lost their data and
+    /// then accidentally bootstrapped a second cluster.
     /// </summary>
     public void ObserveMap(ClusterMap map)
     {
         var own = _node.Configuration.Placement;
         if (own.IsSuspended || map.IsOfSameCluster(own.Map) || map.FindCell(own.Cell) is not { } listed)
             return;
-        // The address of a single member may have belonged to a failed node of an unrelated cluster.
+        // Require a majority of the addresses to match, because a single address may have been reused from a failed node of an
+        // unrelated cluster.
         var members = own.Map.FindCell(own.Cell)!.Members.ToList();
         if (2 * members.Count(member => listed.Members.Any(member.HasSameAddress)) > members.Count)
             _foreignMap = (CellComparison.Compare(map, own.Cell, own).Fault, _node.Time.MonotonicMs() + ForeignMapTimeoutMs);

@@ -49,7 +49,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private readonly HealthMonitor _health;
     private readonly RedisListeners[] _redisListeners = [.. Enumerable.Repeat(RedisListeners.None, Votes.MaxMembers)];
 
-    // The size limits that each member last reported. A member that is down may return with those limits.
+    // The size limits that each member last reported. They are kept while a member is down, because it may restart with the same
+    // limits.
     private readonly SizeLimits?[] _limits = new SizeLimits?[Votes.MaxMembers];
 
     // The members that have reported their limits in their current session.
@@ -351,7 +352,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             _node.Peers[_node.Self].Replica.Tell(new StaleStoreDetected(_bootstrap.StoreId, reason), Self);
     }
 
-    // In another epoch, the sender may have taken this node for a client, and reported the limits of the cell instead of its own.
+    // Ignores replies from a different epoch. Their sender may have treated this node as a client, and so returned the cell-wide
+    // minimum limits instead of its own configured limits.
     private void OnConfigurationReply(ConfigurationReply reply)
     {
         var isSameEpoch = reply.Configuration.Epoch == _node.Configuration.Epoch;

@@ -11,7 +11,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Replica;
 
-/// <summary>Measures the space of a replica's store, and reports it to the node's actors and to the other members.</summary>
+/// <summary>Measures the free space of a replica's store, and reports it to the local actors and to the other members.</summary>
 internal sealed class DiskSpaceMonitor(
     Firecloud.Protocol.Replicas.Replica replica,
     IOpenStore store,

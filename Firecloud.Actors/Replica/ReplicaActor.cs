@@ -202,7 +202,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         frame.Release();
     }
 
-    // The report of another member could arrive after the evictor has found the new entry.
+    // Marks newly written cache entries as recently used. Otherwise, the evictor could delete a new entry before the access
+    // report from another member arrives.
     private void RecordUse(ReplicaRequest request)
     {
         if (_node.Recency is not { } recency)

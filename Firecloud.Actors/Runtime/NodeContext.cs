@@ -43,10 +43,10 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
     );
 }
 
-/// <summary>The space of a node's cell, which the coordinator derives from the reports of the members.</summary>
-/// <param name="GrowthBudgetBytes">The bytes that remain for commits that do not shrink the data.</param>
+/// <summary>The free storage space in the local cell, which the coordinator computes from the members' reports.</summary>
+/// <param name="GrowthBudgetBytes">The number of bytes still available to commits that do not reduce the data size.</param>
 /// <param name="EvictorFreeBytes">
-/// The space for caches that a quorum has, or null unless this node must watch it and evict.
+/// The free cache space on a quorum, in bytes, or null if this node is not currently responsible for eviction.
 /// </param>
 /// <param name="RefusesCacheWrites">True if cache writes are refused without waiting for an eviction.</param>
 internal sealed record CellSpace(long GrowthBudgetBytes, long? EvictorFreeBytes, bool RefusesCacheWrites);
@@ -69,7 +69,7 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
     /// <summary>The current value of <see cref="NodeSettings.DeclaredClusterId"/>, which can be reloaded.</summary>
     public ulong DeclaredClusterId;
 
-    /// <summary>The smallest size limits of the members, or null until the membership actor has set them.</summary>
+    /// <summary>The minimum size limits across all members, or null until the membership actor has set them.</summary>
     public volatile SizeLimits? Limits;
 
     /// <summary>True until the node has completed its warm-up requests.</summary>
@@ -215,7 +215,7 @@ internal sealed class NodeContext
     /// </summary>
     public ulong Boot { get; }
 
-    /// <summary>Gets or sets the size limits that are in effect, which are the smallest that any member has reported.</summary>
+    /// <summary>Gets or sets the effective size limits, which are the minimum of the limits reported by all members.</summary>
     public SizeLimits Limits
     {
         get => _shared.Limits ?? Settings.Limits;
@@ -224,7 +224,7 @@ internal sealed class NodeContext
 
     public NodeCounters Counters => _shared.Counters;
 
-    /// <summary>Gets or sets the latest measurement of the local store, which the replica publishes.</summary>
+    /// <summary>Gets or sets the latest space usage report for the local store. The replica actor updates it.</summary>
     public SpaceReport Space
     {
         get => _shared.Space;
@@ -238,14 +238,17 @@ internal sealed class NodeContext
         set => _shared.CellSpace = value;
     }
 
-    /// <summary>Gets or sets a value indicating whether garbage collection is so far behind that page writes must wait.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether page writes must be throttled because the garbage collection of B+-tree pages has
+    /// fallen behind.
+    /// </summary>
     public bool IsPageCollectorBehind
     {
         get => _shared.IsPageCollectorBehind;
         set => _shared.IsPageCollectorBehind = value;
     }
 
-    /// <summary>Gets the times at which cache entries were last used, or null if the node has no caches.</summary>
+    /// <summary>Gets the last access times of cache entries, or null if no caches are configured.</summary>
     public RecencyTable? Recency => _shared.Recency;
 
     /// <inheritdoc cref="LoadMonitor"/>

@@ -5,7 +5,7 @@ namespace Firecloud.Actors.Runtime;
 
 /// <summary>
 /// Contains the diagnostic counters of a node since it started. Each counter has a single writer, so readers may see slightly
-/// outdated values. Only the status and the metrics may read them.
+/// outdated values. Use the counters only for status reports and metrics.
 /// </summary>
 internal sealed class NodeCounters
 {

@@ -13,15 +13,16 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Actors.Services;
 
 /// <summary>
-/// Deletes the least recently used cache entries while the members with enough space form no quorum. Each delete is an ordinary
-/// request on the condition that the entry has not changed. See "Eviction" in docs/internals/protocol.md.
+/// Evicts the least recently used cache entries until a quorum of members has enough free space. Each eviction is a conditional
+/// delete that fails if the entry has changed. See "Eviction" in docs/internals/protocol.md.
 /// </summary>
 internal sealed class EvictorActor : ReceiveActor, IWithTimers
 {
-    // The first pass only measures, and all entries that the second one should evict may have been used in between.
+    // The number of scan passes that may evict nothing before the evictor backs off. The first pass only samples access times,
+    // and clients may access all candidates again before the second pass.
     private const int MaxEmptyPasses = 3;
 
-    // The pause after that many passes without an eviction grows with the number of keys that a pass reads.
+    // After too many scan passes without an eviction, the evictor pauses for one millisecond per this many scanned keys.
     private const int KeysPerMsOfRest = 100;
 
     // Longer than the polling interval of DiskSpaceMonitor, so that each round sees the space that the previous one freed.
@@ -36,7 +37,7 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
     private CacheScan _scan;
     private long _nextLogMs = long.MinValue;
 
-    // The estimated size of the cache entries plus the space that is free for them. Each pass measures it again.
+    // The estimated total cache capacity: the size of all cache entries plus the free cache space. Updated after each scan pass.
     private long _availableBytes = long.MaxValue;
 
     /// <param name="node">The context of the node.</param>
@@ -61,7 +62,7 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
 
     private CacheScan CreateScan() => new(_node.Settings.Storage.Caches, _node.Recency!, _node.Configuration.Shards);
 
-    // Returns the additional pause before the next round, in milliseconds.
+    // Runs one eviction round, and returns the additional delay before the next round, in milliseconds.
     private async Task<long> EvictAsync(long freeBytes)
     {
         _availableBytes = Math.Max(_availableBytes, freeBytes);
@@ -72,7 +73,9 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
             var hasRead = await TryQueryAsync(store => batch = _scan.TakeBatch(store, wantedBytes));
             if (!hasRead || await DeleteAsync(batch) is not { } freedBytes)
             {
-                _scan = CreateScan(); // The next cutoff would select recent entries while older ones remain.
+                // Restart the scan after a failure. Continuing would skip the failed batch and evict newer entries before older
+                // ones.
+                _scan = CreateScan();
                 return 0;
             }
             freeBytes += freedBytes;

@@ -159,7 +159,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
 
     private sealed record GetCompleted(Key Key, OperationResult Result);
 
-    // Only the node's own Redis server distinguishes evictions, and remote watchers of version 1.0 cannot decode them.
+    // Reports evictions as ordinary deletes to remote watchers, because version 1.0 clients cannot decode the eviction flag. Only
+    // the local Redis server needs the flag.
     private static object HideEvictions(object response) =>
         response is WatchResponse { States: var states } changes && states.Any(state => state.IsEvicted)
             ? changes with

@@ -27,7 +27,7 @@ internal static class ClusterIdSetting
         }
     }
 
-    /// <summary>Returns the path of the file that a value of the setting names, or an empty string.</summary>
+    /// <summary>Returns the path if the setting's value has the form <c>file:path</c>, and otherwise an empty string.</summary>
     public static string GetFile(string? value) =>
         value?.StartsWith(FilePrefix, StringComparison.Ordinal) == true ? value[FilePrefix.Length..] : "";
 

@@ -55,7 +55,7 @@ internal sealed class ListenAddress
     /// <exception cref="ConfigurationException">The host name cannot be resolved.</exception>
     public async Task<IPEndPoint> ResolveAsync()
     {
-        // Kestrel binds IPv6Any in dual mode, which also accepts IPv4.
+        // Prefer IPv6Any for the wildcard, because Kestrel binds it in dual-stack mode, which also accepts IPv4 connections.
         if (_host == "*")
             return new IPEndPoint(Socket.OSSupportsIPv6 ? IPAddress.IPv6Any : IPAddress.Any, Port);
         try

@@ -137,7 +137,9 @@ internal sealed class NodeSettings
     /// <summary>Gets the interval between anti-entropy rounds while no differences are found, in milliseconds.</summary>
     public int AntiEntropyIntervalMs { get; }
 
-    /// <summary>Gets a value indicating whether the node omits background work that only production needs.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the node runs in development mode, which skips background work such as warm-up.
+    /// </summary>
     public bool IsDevelopment { get; }
 
     /// <summary>Gets the thresholds above which the node is unhealthy.</summary>

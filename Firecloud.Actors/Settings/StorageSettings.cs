@@ -97,7 +97,7 @@ internal sealed class StorageSettings
     /// <summary>Gets the keys that may be evicted.</summary>
     public CacheKeys Caches { get; }
 
-    /// <summary>Gets a checksum that is equal on nodes with the same <see cref="Caches"/>.</summary>
+    /// <summary>Gets a checksum of <see cref="Caches"/>, which is used to detect nodes with different cache settings.</summary>
     public uint CachesChecksum { get; }
 
     /// <summary>

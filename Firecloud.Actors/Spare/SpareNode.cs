@@ -69,7 +69,9 @@ internal sealed class SpareNode : IAsyncDisposable
         _directory = new SpareDirectory(_settings.Storage);
         var assignment = _directory.DiscardIfForeign(_directory.Load(), _settings.Address);
         _system = AkkaOverUdp.CreateSystem("firecloud-spare", PollingConfig.WithFallback(config));
-        PeerDirectory.For(_system).AreOutagesRoutine = true; // The poller closes its sessions, and reports its own failures.
+        // Do not log closed sessions as warnings, because the cluster map poller closes them on purpose and logs its own
+        // failures.
+        PeerDirectory.For(_system).AreOutagesRoutine = true;
         _log = Logging.GetLogger(_system, "spare");
         _queries = new NodeQueries(_system, NodeSystemName);
         try

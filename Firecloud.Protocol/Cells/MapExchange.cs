@@ -22,8 +22,8 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
     private const int SlowRetryIntervalMs = 1000;
     private const uint MaxCounter = Epochs.MaxRestored + (1 << 30);
 
-    // The interval at which the cluster map is resent to a cell that has already confirmed it, in case that cell has lost it.
-    // It grows with the cluster, so that a cell sends a bounded number of these maps per interval.
+    // The minimum interval at which the cluster map is resent to a cell that has already confirmed it, in case that cell has lost
+    // it. Larger clusters use a longer interval, so that each cell's send rate stays bounded.
     private const int RefreshIntervalMs = 20_000;
     private const int MaxRefreshesPerInterval = 3;
 

@@ -104,7 +104,7 @@ internal sealed record StoreStatus(
     /// <summary>Gets a value indicating whether the reserve of a full disk is used up too.</summary>
     public bool Exhausted { get; init; }
 
-    /// <summary>Gets a value indicating whether the store has so little space left that the operator should act.</summary>
+    /// <summary>Gets a value indicating whether the store is full or nearly full.</summary>
     public bool Low => Full || (FreeBytes >= 0 && SpacePolicy.IsLow(FreeBytes, CapacityBytes, MemoryLimitBytes is null));
 
     /// <summary>Gets the size of the data at which new values are refused, in bytes.</summary>
@@ -136,7 +136,7 @@ internal sealed record StoreStatus(
         : FreeBytes < 0 ? $"limit: {limit >> 20} MiB"
         : $"{SizeBytes >> 20} of {limit >> 20} MiB used";
 
-    /// <summary>Returns a sentence that describes a store that is low on space but not full, or null for any other.</summary>
+    /// <summary>Returns a warning message if the store is nearly full, or null if it is full or has enough space.</summary>
     public string? DescribeLowSpace() => Low && !Full ? $"{DescribeLocation()} is nearly full ({DescribeUsage()})." : null;
 
     /// <summary>Returns the action that an operator should take if the store is short of space.</summary>
@@ -296,10 +296,14 @@ internal sealed record NodeStatus
     /// <summary>Gets the maximum value length in the node's settings, in bytes.</summary>
     public int MaxValueBytes { get; init; }
 
-    /// <summary>Gets the maximum transaction size in the node's settings, in bytes, or null if the node is too old.</summary>
+    /// <summary>
+    /// Gets the node's configured maximum transaction size in bytes, or null if the node's version does not report it.
+    /// </summary>
     public long? MaxTransactionBytes { get; init; }
 
-    /// <summary>Gets a checksum of the node's <c>firecloud.storage.caches</c>, or null if the node is too old.</summary>
+    /// <summary>
+    /// Gets a checksum of the <c>firecloud.storage.caches</c> setting, or null if the node's version does not report it.
+    /// </summary>
     public uint? CachesChecksum { get; init; }
 
     /// <summary>Gets the memory usage of the node's process, in bytes.</summary>

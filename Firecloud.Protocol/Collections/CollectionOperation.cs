@@ -70,7 +70,10 @@ internal sealed record CollectionOperation : Operation
     /// </summary>
     public static bool NeedsGroup(Operation operation) => operation is CollectionOperation { IsRead: false } or { IsPop: true };
 
-    /// <summary>Returns true if the result from an owner shows that an operation must be repeated in a transaction.</summary>
+    /// <summary>
+    /// Returns true if the operation must be retried in a transaction, because its result shows that the collection is stored as
+    /// a B+-tree or must be converted to one.
+    /// </summary>
     public static bool NeedsTree(Operation operation, in OperationResult result) =>
         result.Outcome == Outcome.NeedsTree || (operation is CollectionOperation && ValueKinds.IsTree(result.ValueKind));
 

@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Collections;
 internal struct TreeSeeker(TreeReader reader, TreeChild tree)
 {
     private readonly TreeChild _tree = tree;
-    private TreeChild _current = tree; // A leaf or a missing page.
+    private TreeChild _current = tree; // Refers to a leaf, or to a page that is not loaded yet.
     private ArraySegment<byte> _remaining;
     private ArraySegment<byte>? _lastKey;
     private ArraySegment<byte>? _endKey;

@@ -197,11 +197,11 @@ internal sealed class Coordinator
     /// <summary>Submits a request from a local client to the node's gateway.</summary>
     public void Submit(PendingRequest pending) => Gateway.Submit(pending);
 
-    /// <summary>Handles a message of a gateway, a replica or another coordinator.</summary>
-    /// <param name="message">The message, which the host has authorized.</param>
+    /// <summary>Handles a message from a gateway, a replica or another coordinator.</summary>
+    /// <param name="message">The message. The caller must already have authorized it.</param>
     /// <param name="replyTo">The address of the sender, if it is a gateway.</param>
     /// <param name="from">The authenticated identity of the sender, if it is a gateway.</param>
-    /// <returns>False if the message is not for a coordinator.</returns>
+    /// <returns>True if the message was handled, or false if a coordinator does not handle its type.</returns>
     public bool TryHandle(object message, ReplyTarget replyTo = default, Requester from = default)
     {
         switch (message)
@@ -271,7 +271,8 @@ internal sealed class Coordinator
         }
     }
 
-    // The next ballots must exceed the promises of the local replica, or it would reject this coordinator's writes.
+    // Records the ballots that the local replica has promised. This coordinator's next ballots must be higher, or the replica
+    // would reject its writes.
     private void OnPromises(IReadOnlyList<Ballot> promised)
     {
         for (var shard = 0; shard < promised.Count; shard++)
@@ -309,7 +310,7 @@ internal sealed class Coordinator
         }
     }
 
-    /// <summary>Replaces the view of the members.</summary>
+    /// <summary>Updates the coordinator's view of the members' reachability, health and disk space.</summary>
     public void SetView(CoordinatorView view)
     {
         // If every quorum needs this member and a suspected one, no takeover can succeed, and giving up would abort writes.
@@ -328,7 +329,7 @@ internal sealed class Coordinator
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
 
-    /// <summary>Sets the size up to which an edit may grow a value, in bytes.</summary>
+    /// <summary>Sets the maximum size that a value may reach through an update such as an append, in bytes.</summary>
     public void SetMaxValueBytes(int bytes) => _context.MaxValueBytes = bytes;
 
     /// <summary>Gets or sets a value indicating whether the writers of B+-tree pages must be throttled.</summary>
@@ -336,7 +337,7 @@ internal sealed class Coordinator
 
     public TransactionCounters TransactionCounters => _context.TransactionCounters;
 
-    /// <summary>Gets the totals since the start of the coordinator.</summary>
+    /// <summary>Gets the numbers of written pages, deleted pages and throttled writes since the coordinator started.</summary>
     public (long PagesWritten, long PagesDeleted, long ThrottledWrites) Totals =>
         (_context.Pages.Written, _context.Pages.Deleted, _context.ThrottledWrites);
 

@@ -3,26 +3,29 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Coordinators;
 
-/// <summary>The kinds of receivers of a coordinator's messages.</summary>
+/// <summary>Specifies the type of component that receives a message from a coordinator.</summary>
 internal enum Destination
 {
     Replica,
     Coordinator,
     Gateway,
 
-    /// <summary>The message is an action that the host must run after it has sent the other messages.</summary>
+    /// <summary>The message is a callback, which the coordinator's host must run after sending the other messages.</summary>
     Host,
 }
 
-/// <summary>A message that the host of a coordinator must deliver.</summary>
-/// <param name="To">The kind of the receivers.</param>
-/// <param name="Members">The members whose replicas or coordinators receive the message. They may include this member.</param>
+/// <summary>An outgoing message from a coordinator. The actor or simulator that hosts the coordinator delivers it.</summary>
+/// <param name="To">The type of component that receives the message.</param>
+/// <param name="Members">The destination members, which may include the local member.</param>
 /// <param name="Body">The message.</param>
 internal readonly record struct CoordinatorMessage(Destination To, MemberSet Members, object Body)
 {
-    /// <summary>Gets the receiver of a message to a gateway.</summary>
+    /// <summary>Gets the address of the destination gateway, if the message is sent to a gateway.</summary>
     public ReplyTarget Gateway { get; init; }
 
-    /// <summary>Gets the members that should receive <see cref="ReplicaRequest.ToDeltas"/> if they support it.</summary>
+    /// <summary>
+    /// Gets the members that should receive the delta-encoded form of the request (<see cref="ReplicaRequest.ToDeltas"/>) if they
+    /// support it.
+    /// </summary>
     public MemberSet DeltaRecipients { get; init; }
 }

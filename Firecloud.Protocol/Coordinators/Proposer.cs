@@ -112,12 +112,16 @@ internal sealed class Proposer
             owner.Submit(request, origin);
     }
 
-    /// <summary>Passes a reply to the snapshot read that waits for it, which may have started in an earlier epoch.</summary>
+    /// <summary>
+    /// Delivers the reply for one key to a waiting snapshot read, and resumes the read if it is ready. The snapshot read may have
+    /// started in an earlier epoch.
+    /// </summary>
     public void Resume(SnapshotAttempt snapshot, Reply reply)
     {
         if (snapshot.OnReply(reply) is not var (request, origin, _))
             return;
-        // A takeover needs a new request, because the admission limits how often a client may cause one.
+        // If this node no longer owns the commit log, redirect the client instead of taking ownership back. The retry then passes
+        // admission control, which limits how often a client can trigger an ownership change.
         if (Context.Log.Owner.IsOwner)
             Submit(request, origin);
         else

@@ -86,9 +86,7 @@ internal sealed class Gateway
     /// </summary>
     public int TimeoutMultiplier { get; set; } = 1;
 
-    /// <summary>
-    /// Gets or sets a function that returns true for a write that the owner rejects until an eviction frees space.
-    /// </summary>
+    /// <summary>Gets or sets a predicate that returns true if a write must wait until cache eviction frees space.</summary>
     public Func<PendingRequest, bool>? AwaitsEviction { get; set; }
 
     /// <summary>Gets or sets a callback that receives each request and its result before the caller is notified.</summary>
@@ -314,10 +312,12 @@ internal sealed class Gateway
             ResendCacheWrites(cacheWrites);
     }
 
-    // An eviction ends the backoff, and the oldest write goes first. Otherwise, new writes could take the freed space every time.
+    // Retries waiting cache writes in deadline order, and skips their remaining backoff once eviction has freed space. Otherwise,
+    // new writes could always take the freed space first.
     private void ResendCacheWrites(List<PendingRequest> writes)
     {
-        // These writes are outside the window. Sent together, they could overrun the cache margin.
+        // Resend at most one flow-control window of bytes. Waiting writes do not count against the window, so sending all of them
+        // together could use up the space reserved for non-cache keys.
         var remainingBytes = _limits.WindowBytes;
         foreach (var write in writes.OrderBy(write => write.DeadlineMs))
         {
@@ -371,7 +371,7 @@ internal sealed class Gateway
         if (canRefuse && isDeadlineNear)
             Finish(pending, FailureResults.Busy($"{pending.Route.GetMemberName(from)} {cause}."));
         else if (pending.HasAwaitedEviction)
-            _queue.YieldWindow(pending, _nowMs); // The eviction and the other keys need this capacity.
+            _queue.YieldWindow(pending, _nowMs); // Free the flow-control window for evictions and other requests.
     }
 
     // Remembers the size of a value in another cell, which the local store never sees, to estimate the cost of later requests.

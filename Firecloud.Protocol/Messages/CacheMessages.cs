@@ -1,28 +1,37 @@
 namespace Firecloud.Protocol.Messages;
 
-/// <summary>Reports that a member's store has little space left for caches. The report repeats until there is more.</summary>
+/// <summary>
+/// Reports that a member is low on cache space. The member resends this message periodically until it has enough space.
+/// </summary>
 /// <param name="From">The index of the member.</param>
-/// <param name="FreeBytes">The space for caches, including the garbage that the store will reclaim. It can be negative.</param>
+/// <param name="FreeBytes">
+/// The free cache space in bytes, including garbage that the store will reclaim. The value can be negative.
+/// </param>
 /// <param name="IsFull">True if the caches must not grow until the store has reclaimed space.</param>
 internal sealed record CacheSpace(int From, long FreeBytes, bool IsFull)
 {
-    /// <summary>The first protocol version that has this message.</summary>
+    /// <summary>The first protocol version that supports this message.</summary>
     public const byte FirstVersion = 11;
 }
 
-/// <summary>Replaces a <see cref="CacheSpace"/> of a full store in the previous protocol version.</summary>
+/// <summary>
+/// Reports that a member has no cache space left. It is sent instead of <see cref="CacheSpace"/> to peers that use the previous
+/// protocol version.
+/// </summary>
 /// <param name="From">The index of the member.</param>
 internal sealed record CachesFull(int From)
 {
-    /// <summary>The first protocol version that has this message.</summary>
+    /// <summary>The first protocol version that supports this message.</summary>
     public const byte FirstVersion = 10;
 }
 
 /// <summary>Reports when cache entries were last used.</summary>
-/// <param name="Buckets">Buckets of the sender's recency table, each with the time since its last use in milliseconds.</param>
+/// <param name="Buckets">
+/// The hash buckets of the sender's recency table, each with the time since its last access in milliseconds.
+/// </param>
 internal sealed record RecentUse(IReadOnlyList<(int Index, long AgeMs)> Buckets)
 {
-    /// <summary>The first protocol version that has this message.</summary>
+    /// <summary>The first protocol version that supports this message.</summary>
     public const byte FirstVersion = 11;
 
     /// <summary>The number of buckets in a recency table.</summary>

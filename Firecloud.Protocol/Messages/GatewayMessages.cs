@@ -53,7 +53,10 @@ internal sealed record Request(
     /// </summary>
     public bool IsDenied { get; init; }
 
-    /// <summary>Gets how often a snapshot read has waited at this owner. This property is not serialized.</summary>
+    /// <summary>
+    /// Gets the number of times that the owner has retried this snapshot read because a key was not ready. This property is not
+    /// serialized.
+    /// </summary>
     public int SnapshotWaits { get; init; }
 
     /// <summary>Returns the commit that the request writes to a commit slot, or null. The result is cached.</summary>

@@ -123,7 +123,7 @@ internal readonly record struct WatchedState(Key Key, RecordVersion Version, boo
     /// <summary>Gets a value indicating whether the key has no value because its value expired.</summary>
     public bool HasExpired { get; init; }
 
-    /// <summary>Gets a value indicating whether the value was evicted. Only the node's own watchers learn this.</summary>
+    /// <summary>Gets a value indicating whether the value was evicted. It is always false for remote watchers.</summary>
     public bool IsEvicted { get; init; }
 
     /// <summary>Gets the approximate memory usage of this instance, including its key and value, in bytes.</summary>

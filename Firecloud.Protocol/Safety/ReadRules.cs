@@ -12,9 +12,9 @@ internal class ReadRules
     public virtual bool IsChosen(Record record, RecordVersion chosenUpTo) => record.Version <= chosenUpTo;
 
     /// <summary>
-    /// Returns the record of a key that a snapshot read may use now, or null if it must wait. Another reader may already have
-    /// seen a write or a commit that has been sent. Mutation tests cover this rule with the mutants SnapshotOfUndecidedWrite and
-    /// SnapshotIgnoresSentCommit.
+    /// Returns the record that a snapshot read may use for a key, or null if the read must wait. The read waits for any undecided
+    /// write or commit that has been sent, because another reader may already have seen it. Mutation tests cover this rule with
+    /// the mutants SnapshotOfUndecidedWrite and SnapshotIgnoresSentCommit.
     /// </summary>
     public virtual Record? FindVisible(Record latest, Record? beforeUnsentWrites, bool isCommitting, RecordVersion decidedUpTo)
     {
@@ -23,9 +23,9 @@ internal class ReadRules
     }
 
     /// <summary>
-    /// Returns true if a snapshot read may include a key. Another cell may write a shard that does not use this cell's log, and
-    /// the holder of a replicated lock may have committed. Mutation tests cover this rule with the mutants SnapshotOfMovedShard
-    /// and SnapshotOfLockedKey.
+    /// Returns true if a snapshot read may include a key. The key's shard must use this cell's commit log, because otherwise
+    /// another cell may write to it. The key must not have a replicated lock, because the lock holder may already have committed.
+    /// Mutation tests cover this rule with the mutants SnapshotOfMovedShard and SnapshotOfLockedKey.
     /// </summary>
     public virtual bool AllowsSnapshot(bool logsCommits, Record? visible) => logsCommits && visible?.Lock is null;
 

@@ -4,37 +4,41 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Space;
 
 /// <summary>
-/// Combines the members' <see cref="CacheSpace"/> reports. It decides whether cache writes wait or are refused.
-/// See "Eviction" in docs/internals/protocol.md.
+/// Decides whether cache writes are admitted, delayed or refused, based on the members' <see cref="CacheSpace"/> reports. See
+/// "Eviction" in docs/internals/protocol.md.
 /// </summary>
-/// <param name="caches">The keys that hold caches.</param>
+/// <param name="caches">The keys that are treated as cache entries.</param>
 internal sealed class CacheAdmission(CacheKeys caches)
 {
-    // A member repeats its report at a shorter interval than this.
+    // How long a free-space report stays valid. Members resend their reports at a shorter interval.
     private const int ReportLifetimeMs = 600;
 
-    // Waiting writes delay their connections' other commands, so they are refused early if eviction finds nothing to delete.
+    // How long cache writes wait for eviction before they are refused. The timeout is short because a waiting write blocks the
+    // later commands on its connection.
     private const int MaxEvictionWaitMs = 3000;
     private const int MaxCompactionWaitMs = 30_000;
 
-    // A library stores an entry and then adds it to a tag, which has no expiration. Refusing only the second write would make
-    // the entry survive the tag's invalidation, so such writes may take this part of the cache margin.
+    // The number of bytes of non-expiring writes that are still admitted when the cache is full. Caching libraries store an entry
+    // and then add it to a non-expiring tag set. If only the second write were refused, invalidating the tag would miss the
+    // entry.
     private const long TagAllowanceBytes = 2 << 20;
 
     private readonly (CacheSpace? Report, long ExpiresMs)[] _reports = new (CacheSpace?, long)[Votes.MaxMembers];
     private long? _fullSinceMs;
     private long _tagBytes;
 
-    /// <summary>Gets the space for caches that every member of some quorum has, or null if a quorum has plenty.</summary>
+    /// <summary>
+    /// Gets the free cache space available on a quorum, in bytes, or null if no quorum depends on a member that is low on space.
+    /// </summary>
     public long? FreeBytes { get; private set; }
 
-    /// <summary>Gets a value indicating whether the members outside their cache margin form no quorum.</summary>
+    /// <summary>Gets a value indicating whether too few members have free cache space to form a quorum.</summary>
     public bool IsFull => _fullSinceMs is not null;
 
     /// <summary>Gets a value indicating whether cache writes are refused without waiting.</summary>
     public bool RefusesWrites { get; private set; }
 
-    /// <summary>Gets the usable members that have reported a shortage.</summary>
+    /// <summary>Gets the reachable voting members that have reported being low on cache space.</summary>
     public MemberSet ShortMembers { get; private set; }
 
     public void OnReport(CacheSpace report, long nowMs) => _reports[report.From] = (report, nowMs + ReportLifetimeMs);
@@ -59,7 +63,7 @@ internal sealed class CacheAdmission(CacheKeys caches)
         RefusesWrites = nowMs - _fullSinceMs >= (FreeBytes > 0 ? MaxCompactionWaitMs : MaxEvictionWaitMs);
     }
 
-    /// <summary>Returns the status with which to reject a request that adds data, or null to admit it.</summary>
+    /// <summary>Returns the rejection status for a write that adds data, or null if the write is admitted.</summary>
     public ReplyStatus? Admit(Request request)
     {
         if (!IsFull || !WritesCache(request.Key, request.Operation, request.DecodeCommit(), out var expires))
@@ -72,7 +76,7 @@ internal sealed class CacheAdmission(CacheKeys caches)
         return null;
     }
 
-    /// <summary>Returns true if the owner probably makes a write wait.</summary>
+    /// <summary>Returns true if the key's owner is likely to delay the write because the cache is full.</summary>
     public bool Delays(Key key, Operation operation) =>
         IsFull
         && WritesCache(key, operation, TransactionKeys.IsSlot(key.Span) ? CommitRecord.Decode(operation.Value) : null, out _);
@@ -87,7 +91,7 @@ internal sealed class CacheAdmission(CacheKeys caches)
         return writes.Count > 0;
     }
 
-    // Adds the members in descending order of their space until they form a quorum.
+    // Builds a quorum from the members with the most free cache space, and returns the smallest free space in that quorum.
     private long? GetQuorumFreeBytes(Votes votes, MemberSet usable)
     {
         long? freeBytes = null;

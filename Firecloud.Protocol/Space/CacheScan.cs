@@ -1,18 +1,19 @@
-// The scan reads the index of expirations in passes. Each pass selects the entries whose last use is not after a cutoff, and
-// samples the others. The oldest fifth of that sample defines the next cutoff, so the first pass only measures.
+// Approximates LRU eviction with repeated passes over the expiration index. Each pass selects the entries that were last accessed
+// at or before a cutoff time, and samples the access times of the remaining entries. The 20th percentile of that sample becomes
+// the next cutoff. The first pass has no cutoff, so it only samples.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Protocol.Space;
 
-/// <summary>A cache entry that may be deleted.</summary>
+/// <summary>A cache entry that has been selected for eviction.</summary>
 /// <param name="Key">The key.</param>
-/// <param name="Version">The version that the entry must still have.</param>
-/// <param name="Bytes">The estimated space that the entry takes.</param>
+/// <param name="Version">The expected version. The entry is evicted only if it still has this version.</param>
+/// <param name="Bytes">The estimated size of the entry in the store, in bytes.</param>
 internal readonly record struct EvictionCandidate(Key Key, RecordVersion Version, long Bytes);
 
-/// <summary>Finds the least recently used cache entries of a store, in steps of bounded cost.</summary>
-/// <param name="caches">The keys that hold caches.</param>
+/// <summary>Scans a store incrementally to find the least recently used cache entries.</summary>
+/// <param name="caches">The keys that are treated as cache entries.</param>
 /// <param name="recency">The times at which the entries were last used.</param>
 /// <param name="shards">The number of shards in the cluster.</param>
 internal sealed class CacheScan(CacheKeys caches, RecencyTable recency, int shards)
@@ -28,18 +29,24 @@ internal sealed class CacheScan(CacheKeys caches, RecencyTable recency, int shar
     private long? _cutoffMs;
     private (long At, Key Key)? _position;
 
-    /// <summary>Gets a value indicating whether the last step has completed a pass.</summary>
+    /// <summary>Gets a value indicating whether the most recent batch completed a full pass over the store.</summary>
     public bool IsAtEnd { get; private set; }
 
-    /// <summary>Gets the number of keys that the current or just completed pass has read, including those of no cache.</summary>
+    /// <summary>
+    /// Gets the number of keys read by the current or just completed scan pass, including keys that are not cache entries.
+    /// </summary>
     public long ReadKeys { get; private set; }
 
-    /// <summary>Gets the estimated size of the entries that the last complete pass has retained.</summary>
+    /// <summary>
+    /// Gets the estimated total size of the cache entries that the last complete scan pass did not select for eviction, in bytes.
+    /// </summary>
     public long RetainedBytes { get; private set; }
 
-    /// <summary>Returns the next entries to evict. The list can be empty before the pass is complete.</summary>
+    /// <summary>
+    /// Returns the next batch of entries to evict. An empty batch does not mean that the scan pass is complete.
+    /// </summary>
     /// <param name="store">The store.</param>
-    /// <param name="wantedBytes">The total entry size at which the batch is complete.</param>
+    /// <param name="wantedBytes">The number of bytes to free. The batch ends when its entries reach this total size.</param>
     public List<EvictionCandidate> TakeBatch(IRecordStore store, long wantedBytes)
     {
         ReadKeys = IsAtEnd ? 0 : ReadKeys;

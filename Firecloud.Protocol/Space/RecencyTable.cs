@@ -7,15 +7,16 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Space;
 
 /// <summary>
-/// Estimates when each cache entry was last used at any member. Any thread may call <see cref="GetLastUseMs"/> and
-/// <see cref="OnStored"/>, and one thread may call the other methods. A race loses at most a hint.
+/// Estimates the last access time of each cache entry across all members. <see cref="GetLastUseMs"/> and <see cref="OnStored"/>
+/// may be called from any thread, but the other methods must be called from a single thread. A data race can only make an
+/// estimate less accurate.
 /// </summary>
-/// <param name="caches">The keys whose use is recorded.</param>
+/// <param name="caches">The cache keys whose accesses are tracked.</param>
 internal sealed class RecencyTable(CacheKeys caches)
 {
     private const long Never = long.MinValue;
 
-    // At one step per tick, a member receives the whole table before its warm-up ends.
+    // The table is transferred in 32 steps, one per tick, so that a restarted member receives all of it before its warm-up ends.
     private const int BucketsPerTransferStep = RecentUse.BucketCount / 32;
 
     private readonly long[] _lastUseMs = [.. Enumerable.Repeat(Never, RecentUse.BucketCount)];
@@ -23,13 +24,16 @@ internal sealed class RecencyTable(CacheKeys caches)
     private int _nextBucket;
     private int _remainingBuckets;
 
-    /// <summary>Gets the members to which the table is being transferred.</summary>
+    /// <summary>Gets the members that are currently receiving a full copy of the recency table.</summary>
     public MemberSet Recipients { get; private set; }
 
     /// <summary>Returns the time of a key's last use, or <see cref="long.MinValue"/> if none is known.</summary>
     public long GetLastUseMs(Key key) => Math.Min(_lastUseMs[GetFirstBucket(key)], _lastUseMs[GetSecondBucket(key)]);
 
-    /// <summary>Records a write to the local replica. The other replicas record it themselves.</summary>
+    /// <summary>
+    /// Marks a cache entry as accessed when the local replica stores it, and returns false if the key is not a cache entry. The
+    /// access is not reported to other members, because their replicas receive the same write.
+    /// </summary>
     public bool OnStored(Key key, long nowMs)
     {
         if (!caches.Contains(key.Span))
@@ -39,7 +43,7 @@ internal sealed class RecencyTable(CacheKeys caches)
         return true;
     }
 
-    /// <summary>Records a client's request, and adds it to the next report.</summary>
+    /// <summary>Records a client's access to a key, and includes it in the next report to the other members.</summary>
     public void OnRequest(Key key, long nowMs)
     {
         if (!OnStored(key, nowMs))
@@ -54,7 +58,7 @@ internal sealed class RecencyTable(CacheKeys caches)
             _lastUseMs[bucket] = Math.Max(_lastUseMs[bucket], nowMs - ageMs);
     }
 
-    /// <summary>Returns the requests since the previous call, or null if there were none.</summary>
+    /// <summary>Returns a report of the cache accesses since the previous call, or null if there were none.</summary>
     public RecentUse? TakeReport(long nowMs)
     {
         var report = CreateReport(_unreported, nowMs);
@@ -62,7 +66,7 @@ internal sealed class RecencyTable(CacheKeys caches)
         return report;
     }
 
-    /// <summary>Starts to transfer the whole table to members that may have restarted or missed reports.</summary>
+    /// <summary>Starts sending the whole recency table to members that may have restarted or missed access reports.</summary>
     public void StartTransfer(MemberSet members)
     {
         if (members.IsEmpty)
@@ -71,7 +75,10 @@ internal sealed class RecencyTable(CacheKeys caches)
         _remainingBuckets = RecentUse.BucketCount;
     }
 
-    /// <summary>Returns the next part of the table for <see cref="Recipients"/>, or null if that part is empty.</summary>
+    /// <summary>
+    /// Returns the next chunk of the recency table to send to <see cref="Recipients"/>, or null if the chunk is empty or the
+    /// transfer is complete.
+    /// </summary>
     public RecentUse? TakeTransferStep(long nowMs)
     {
         if (_remainingBuckets == 0)

@@ -8,7 +8,9 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="NeedsValue">False if the command depends at most on whether the key exists.</param>
 internal readonly record struct KeyUse(Key Key, bool MayWrite, bool NeedsValue);
 
-/// <summary>A unit that a <see cref="CommandGroup"/> applies atomically, such as a command, a script or an EXEC.</summary>
+/// <summary>
+/// A unit of work that a <see cref="CommandGroup"/> applies atomically, such as a single command, a script or a MULTI/EXEC block.
+/// </summary>
 internal class AtomicCommand
 {
     /// <summary>Gets the keys to read or lock before the command is evaluated. A key can appear more than once.</summary>

@@ -2,38 +2,50 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>The ways in which a connection can continue a batch. See "Routes" in docs/internals/command-groups.md.</summary>
+/// <summary>
+/// Specifies how a connection executes the next commands of a batch. See "Routes" in docs/internals/command-groups.md.
+/// </summary>
 internal enum BatchRoute
 {
-    /// <summary>Fence the last unknown write. If that fails, refuse the commands.</summary>
+    /// <summary>
+    /// Fence the last write whose outcome is unknown, so that it cannot take effect later. If fencing fails, refuse the commands.
+    /// </summary>
     Fence,
 
-    /// <summary>Read all keys with one snapshot read. Either all commands receive a result, or none.</summary>
+    /// <summary>Read all keys with one snapshot read. Either all commands complete, or none of them does.</summary>
     Snapshot,
 
-    /// <summary>Send the commands concurrently to their owners. A command that meets a tree receives no result.</summary>
+    /// <summary>
+    /// Send the commands concurrently to the owners of their keys. A command that turns out to need a B+-tree remains pending and
+    /// is retried in a pipeline.
+    /// </summary>
     Direct,
 
-    /// <summary>Submit the commands as a pipeline. The last ones may receive no result.</summary>
+    /// <summary>Submit the commands as a pipeline. Trailing commands may remain pending for the next step.</summary>
     Pipeline,
 }
 
-/// <summary>Describes the commands of a connection to its <see cref="ConnectionOrder{T}"/>.</summary>
+/// <summary>
+/// Provides the information about a connection's commands that <see cref="ConnectionOrder{T}"/> needs to route them.
+/// </summary>
 internal interface IBatchHost<T>
 {
-    /// <summary>Gets a value indicating whether the user needs commands on different keys to take effect in order.</summary>
+    /// <summary>Gets a value indicating whether commands on different keys must take effect in the order sent.</summary>
     bool IsOrdered { get; }
 
-    /// <summary>Returns true if an owner can execute a command, and the command has not met a tree.</summary>
+    /// <summary>
+    /// Returns true if a command can be sent directly to its key's owner. This is false once the command is known to need a
+    /// B+-tree.
+    /// </summary>
     bool IsDirect(T command);
 
     /// <summary>Returns true if a command only reads keys that are known in advance, and needs no transaction.</summary>
     bool IsPlainRead(T command);
 
-    /// <summary>Returns true if no other command of the batch uses the key of a direct command.</summary>
+    /// <summary>Returns true if no other command in the batch uses the key of the given single-key command.</summary>
     bool IsIndependent(T command);
 
-    /// <summary>Returns the kind of a command's final result, or null if it has none yet.</summary>
+    /// <summary>Returns the kind of a command's final result, or null if the command is still pending.</summary>
     ResultKind? GetResult(T command);
 }
 
@@ -42,13 +54,21 @@ internal sealed class ConnectionOrder<T>(IBatchHost<T> host)
 {
     private bool _isSplit;
 
-    /// <summary>Gets the write with an unknown outcome that could take effect after the next command, or null.</summary>
+    /// <summary>
+    /// Gets the earlier write whose outcome is unknown and that must be fenced before the next command runs, or null if there is
+    /// none.
+    /// </summary>
     public UnknownWrite? WriteToFence { get; private set; }
 
-    /// <summary>Returns true if the first step of a batch sends its only command directly.</summary>
+    /// <summary>
+    /// Returns true if the batch consists of one command that can be sent directly to its key's owner right away.
+    /// </summary>
     public bool IsLoneDirect(List<T> commands) => WriteToFence is null && commands is [var only] && host.IsDirect(only);
 
-    /// <summary>Yields the steps of a batch until every command has a result. The host completes each before the next.</summary>
+    /// <summary>
+    /// Yields the execution steps of a batch until every command has a result. The caller must complete each step before
+    /// requesting the next one.
+    /// </summary>
     public IEnumerable<(BatchRoute Route, List<T> Commands)> Run(List<T> commands)
     {
         BatchRoute? previous = null;
@@ -59,7 +79,8 @@ internal sealed class ConnectionOrder<T>(IBatchHost<T> host)
             var wasSplit = _isSplit;
             yield return step;
             previous = step.Route == BatchRoute.Fence ? previous : step.Route;
-            // The commands after a failure form a pipeline again, so that they do not each wait for a timeout.
+            // After a failure, stop sending commands one at a time, so that the remaining commands do not each wait for a
+            // separate timeout.
             if (wasSplit && host.GetResult(commands[0]) is ResultKind.Refused or ResultKind.Unknown)
                 _isSplit = false;
             commands = commands.FindAll(command => host.GetResult(command) is null);

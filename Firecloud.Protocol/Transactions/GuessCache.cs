@@ -3,8 +3,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// Caches the state of the keys that recent scripts have used, so that the next script can start with the right guess.
-/// Every guess is verified, so a stale entry only causes a second run.
+/// Caches the state of the keys that recent scripts have used, so that the next script can run speculatively on that state. The
+/// state is always validated, so a stale entry only causes the script to run again.
 /// </summary>
 /// <param name="records">The storage, which must be thread-safe.</param>
 internal sealed class GuessCache(ICache<Key, Record> records)

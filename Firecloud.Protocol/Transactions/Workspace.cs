@@ -75,7 +75,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// </summary>
     public OperationResult? Violation => HasViolation ? ReadFailure ?? TreeFailure?.Result ?? CreateSizeRefusal() : null;
 
-    /// <summary>Gets a value indicating whether there is a <see cref="Violation"/>, which is large to copy.</summary>
+    /// <summary>Gets a value indicating whether <see cref="Violation"/> is set, without copying that large struct.</summary>
     public bool HasViolation => ReadFailure.HasValue || TreeFailure is not null || ValidateSize() is not null;
 
     /// <summary>Gets the refusal that fails all commands because the values read exceeded the memory limit, or null.</summary>
@@ -323,8 +323,13 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         HasWrites = false;
     }
 
-    /// <summary>Passes the keys that a script may guess to the <see cref="GuessCache"/>, after a commit.</summary>
-    /// <param name="hasScripts">False to update only the cached keys, so that plain writes do not displace them.</param>
+    /// <summary>
+    /// Stores the committed state of the keys in the <see cref="GuessCache"/>, so that later scripts can run speculatively on it.
+    /// </summary>
+    /// <param name="hasScripts">
+    /// True if the commands include a script. If false, only keys that are already cached are updated, so that plain writes do
+    /// not displace the keys that scripts use.
+    /// </param>
     internal void RememberKeys(bool hasScripts)
     {
         if (context.Guesses is not { } guesses)

@@ -233,6 +233,6 @@ internal enum MessageKind : byte
     /// <summary>A report that a member has little space left for caches. See <see cref="Messages.CacheSpace"/>.</summary>
     CacheSpace = 65,
 
-    /// <summary>A report of the use of cache entries. See <see cref="Messages.RecentUse"/>.</summary>
+    /// <summary>A report of recent accesses to cache entries. See <see cref="Messages.RecentUse"/>.</summary>
     RecentUse = 66,
 }

@@ -3,8 +3,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Wire;
 
 /// <summary>
-/// Encodes a <see cref="SnapshotRead"/>. Its further keys are the value of a get, which a node of version 1.0 ignores. Only the
-/// reply to such a get has records, so neither needs a negotiated version.
+/// Encodes and decodes a <see cref="SnapshotRead"/>. The request is encoded as a get of the first key, with the remaining keys in
+/// its value field. Version 1.0 nodes ignore that field and reply without records, so no version negotiation is needed.
 /// </summary>
 internal static class SnapshotReadCodec
 {

@@ -103,7 +103,8 @@ public abstract class ConversationTestKit : TestKit
         ];
         _node.SetPeerResolver(_ => peers);
         _actor = ActorOfAsTestActorRef<TActor>(props(_node), Parent.Ref);
-        // Akka watches each subscriber of the event stream from another thread, which could then run the test's messages too.
+        // Wait until Akka's EventStreamUnsubscriber has started watching the actor. Otherwise, the unsubscriber's thread could
+        // process the test's messages, and they would no longer run synchronously on the test thread.
         var identities = CreateTestProbe();
         Sys.ActorSelection("/system/EventStreamUnsubscriber-*").Tell(new Identify(null), identities);
         identities.ExpectMsg<ActorIdentity>(identity => identity.Subject is not null);

@@ -123,7 +123,7 @@ public sealed class CellLossTests
     }
 
     [Fact, Trait("Category", "Extended")]
-    public async Task Doctor_finds_the_second_cluster_of_an_emptied_cell_0_without_contacting_another_cell()
+    public async Task Doctor_detects_that_a_wiped_cell_bootstrapped_a_second_cluster_without_querying_other_cells()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [1], spares: 7);
         await cluster.AddCellAsync(1);

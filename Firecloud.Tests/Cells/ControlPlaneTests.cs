@@ -255,7 +255,7 @@ public sealed class ControlPlaneTests
     }
 
     [Fact, Trait("Category", "Extended")]
-    public async Task Control_plane_returns_when_its_only_Up_member_dies_while_a_node_is_joining()
+    public async Task Control_plane_recovers_when_its_only_Up_member_crashes_while_a_node_is_joining()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [2, 1], settings: TestSpares.Settings);
         var created = new TaskCompletionSource<ActorSystem>(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -263,11 +263,13 @@ public sealed class ControlPlaneTests
         cluster.Node(0).StartControlPlane(system => (created.TrySetResult(system) ? joined.Task : Task.CompletedTask).Wait());
         var joining = await created.Task;
         using var bootstrapper = StartPassiveSystem(joining, "");
-        // A node learns that it is suspected only from a third node, which must not suspect it.
+        // Start a third node that never suspects the joining node. A node can learn that it is suspected only through gossip from
+        // such a node.
         using var witness = StartPassiveSystem(joining, "akka.cluster.failure-detector.acceptable-heartbeat-pause = 1 h");
         try
         {
-            // A joining node that the failed member had suspected never becomes WeaklyUp, which delays its downing decision.
+            // Stop the heartbeat responses so that the joining node is suspected. A suspected node never becomes WeaklyUp, which
+            // delays its decision to down the failed member.
             joining.Stop(await joining.ActorSelection("/system/cluster/heartbeatReceiver").ResolveOne(Polling.Timeout));
             foreach (var system in new[] { bootstrapper, witness, joining })
             {
@@ -315,7 +317,7 @@ public sealed class ControlPlaneTests
         await UntilAsync(cluster, 0, control => control.BalancerNode is not null);
     }
 
-    // Starts a control system that neither promotes nor downs other nodes.
+    // Starts a control plane actor system that never marks other nodes as Up or Down.
     private static ActorSystem StartPassiveSystem(ActorSystem template, string settings) =>
         AkkaOverUdp.CreateSystem(
             template.Name,

@@ -29,7 +29,7 @@ public sealed class LocalClusterTests
         );
 
     [Fact]
-    public void Dev_command_rejects_the_data_of_a_cluster_of_another_size()
+    public void Dev_command_rejects_a_data_directory_created_with_a_different_node_count()
     {
         using var directory = new WorkDirectory();
         Directory.CreateDirectory(Path.Combine(directory.Path, "node-0"));

@@ -8,7 +8,8 @@ using Xunit;
 
 namespace Firecloud.Tests.Commands;
 
-[Collection(nameof(CommandTree))] // All command trees share their options, which are not thread-safe.
+// Run these tests serially, because all command trees share option objects that are not thread-safe.
+[Collection(nameof(CommandTree))]
 public sealed class PrefixWildcardsTests
 {
     private static readonly RootCommand Root = CommandTree.Create();

@@ -25,7 +25,7 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     {
         foreach (var path in Directory.GetFiles(Path.Combine(Command.Root, "docs", "guides"), "*.md"))
         {
-            // These guides show excerpts, because their samples have several files.
+            // These guides quote excerpts from multi-file samples, so check only that each code block appears in the sample.
             if (
                 Path.GetFileName(path) switch
                 {

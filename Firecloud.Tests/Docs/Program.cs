@@ -10,7 +10,7 @@ internal sealed class Program
 {
     public static void Main(string[] arguments)
     {
-        // Reloading would watch every directory of the test project.
+        // Disable configuration reloading, which would create a file watcher for every directory of the test project.
         var builder = WebApplication.CreateBuilder([.. arguments, "--hostBuilder:reloadConfigOnChange=false"]);
         builder.Logging.ClearProviders();
         builder.Services.AddFirecloud();

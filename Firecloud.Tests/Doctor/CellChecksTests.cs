@@ -83,7 +83,7 @@ public sealed class CellChecksTests
     [Theory]
     [InlineData("", "The node is not serving")]
     [InlineData("z", "The node is not responding.")]
-    public void Doctor_does_not_advise_removing_a_replacement_that_the_settings_of_a_lost_cell_omit(string down, string expected)
+    public void Doctor_does_not_advise_removing_a_replacement_node_after_its_cell_loses_all_data(string down, string expected)
     {
         var initial = CreateCell(1, "x:1", "y:1", "replaced:1");
         var nodes = Survey(Healthy, down).Nodes.Select(node => One.Members.Contains(node.Node) ? Wipe(node) : node);

@@ -17,7 +17,7 @@ public sealed class SessionTests(ClientFixture fixture) : IClassFixture<ClientFi
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Sessions_are_stored_outside_the_cache_in_any_order_of_registration(bool isFirst)
+    public async Task Sessions_are_stored_outside_the_cache_regardless_of_service_registration_order(bool isFirst)
     {
         await using var services = Build(s =>
             isFirst ? s.AddFirecloudSessions().AddSession().AddFirecloudCache() : s.AddSession().AddFirecloudSessions()
@@ -33,7 +33,7 @@ public sealed class SessionTests(ClientFixture fixture) : IClassFixture<ClientFi
     [Theory]
     [InlineData(null)]
     [InlineData("shop:")]
-    public async Task Session_in_the_cache_is_copied_with_its_idle_timeout_on_first_use(string? prefix)
+    public async Task Cached_session_is_migrated_to_the_session_store_with_its_idle_timeout_on_first_use(string? prefix)
     {
         await using var before = Build(s => s.AddFirecloudCache(prefix ?? "cache:").AddSession());
         await using var after = Build(s =>
@@ -50,7 +50,7 @@ public sealed class SessionTests(ClientFixture fixture) : IClassFixture<ClientFi
     }
 
     [Fact]
-    public async Task Removal_deletes_the_previous_key_too()
+    public async Task Removing_a_migrated_session_also_deletes_its_old_cache_key()
     {
         await using var before = Build(s => s.AddFirecloudCache().AddSession());
         await SaveAsync(before, "ada");

@@ -45,7 +45,7 @@ public sealed class LoadMonitorTests
     }
 
     [Fact]
-    public void Status_keeps_the_slowest_request_for_five_minutes_while_its_user_floods_the_log()
+    public void Status_keeps_the_slowest_request_for_five_minutes_even_if_the_slow_log_overflows()
     {
         Record("app", "eval", "cause", durationMs: 16_000);
         _time.Advance(TimeSpan.FromMinutes(4));

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>Short forms of a coordinator's views, and its output by the type of the message.</summary>
+/// <summary>Provides test helpers that set a coordinator's membership view and filter its output by message type.</summary>
 internal static class CoordinatorExtensions
 {
     public static void SetReachable(

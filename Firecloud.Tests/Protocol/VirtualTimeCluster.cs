@@ -61,7 +61,10 @@ internal sealed class VirtualTimeCluster
     /// <summary>Gets or sets the latency of a message to another node, in milliseconds. Local messages have no latency.</summary>
     public int DelayMs { get; set; } = 1;
 
-    /// <summary>Gets the source of additional delays, which interleave the messages of different links, or null.</summary>
+    /// <summary>
+    /// Gets the random generator that adds jitter to message delays, or null for no jitter. Jitter varies the order of messages
+    /// across links.
+    /// </summary>
     public Random? Jitter { get; init; }
 
     /// <summary>Gets or sets the time that a replica takes to respond, in milliseconds.</summary>

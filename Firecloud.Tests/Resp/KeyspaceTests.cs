@@ -39,7 +39,7 @@ public sealed class KeyspaceTests
         var (key, tombstone) = (new Key("deleted"), Make.BlindWriteRecord(Make.Version(1000, 1, node: 1), null));
         var shard = key.Shard(cluster.Node(1).Configuration.Shards);
         var delete = new ReplicaItem(ReplicaOperation.Accept, 1, shard, tombstone.Version.Ballot, key, tombstone);
-        // Like any other writer, this one first takes over the commit log.
+        // Take over the commit log before sending the delete, as a real coordinator would.
         var takeover = new ReplicaItem(ReplicaOperation.Confirm, 2, LogSlots.Shard, delete.Ballot, default, null);
         var request = new ReplicaRequest(1, Epochs.First, 1, [takeover, delete]);
         cluster.System(1).ActorSelection("/user/firecloud/replica").Tell(request);

@@ -112,9 +112,10 @@ public sealed class MultiKeyTransactionTests
         Assert.Equal([.. Enumerable.Repeat("+OK", 1000), "\"999\""], responses);
     }
 
-    // BullMQ adds a flow in one transaction, in which the script of each child names the same keys of the queue.
+    // BullMQ adds a parent job and its children in one transaction, and the script for each child job declares the same queue
+    // keys.
     [Fact, Trait("Category", "Extended")]
-    public async Task Transaction_counts_a_repeated_key_once()
+    public async Task Transaction_counts_a_repeated_key_once_toward_its_key_limit()
     {
         const string Add = "redis.call('HSET', KEYS[1] .. ARGV[1], 'data', ARGV[2]) return redis.call('LPUSH', KEYS[2], ARGV[1])";
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
@@ -258,7 +259,7 @@ public sealed class MultiKeyTransactionTests
         await client.ExecuteAsync("AUTH", "writer", "sesame");
         Assert.NotEqual(1, await CountRecordsAfterConflictsAsync(MGetAsync));
 
-        // Without MULTI, this would be a snapshot read, which has no conflicts.
+        // Wrap MGET in MULTI/EXEC, because a plain MGET runs as a snapshot read and never conflicts.
         async Task MGetAsync()
         {
             var responses = await client.PipelineAsync(["MULTI"], ["MGET", "hot", "b"], ["EXEC"]);

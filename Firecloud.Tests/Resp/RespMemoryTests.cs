@@ -171,7 +171,8 @@ public sealed class RespMemoryTests
             {
                 greedy.Add(await cluster.ConnectAsync());
                 await TrySendAsync(greedy[^1], incompleteCommand);
-                // If the server read all commands at once, each would still be smaller than the value at the memory limit.
+                // Send the commands one at a time. If the server read them concurrently, the well-behaved client could have the
+                // largest buffer when the memory limit is reached, and would be disconnected.
                 await Polling.UntilAsync(() => cluster.Resp(0).Counters.Evicted >= i, "the server has read the command");
             }
             // The 8 MiB limit leaves room for only the well-behaved client and one greedy client.

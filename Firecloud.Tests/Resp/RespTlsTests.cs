@@ -67,12 +67,12 @@ public sealed class RespTlsTests : IDisposable
     }
 
     [Fact]
-    public async Task Server_responds_to_a_long_pipeline_of_a_slow_reader_and_releases_the_connection_after_a_reset()
+    public async Task Server_completes_a_pipeline_larger_than_the_socket_buffers_and_releases_the_connection_on_reset()
     {
         await using var cluster = await _rejections.StartNodeAsync(await CreateTlsConfigAsync(), AnonymousWrite);
         using var certificate = IssueCertificate(_authority, "client");
         await using var client = await ConnectAsync(cluster, certificate);
-        // The pipeline exceeds the kernel's buffers in both directions.
+        // Send enough data to fill the kernel's socket buffers in both directions.
         var values = Enumerable.Range(0, 100).Select(i => $"{i}{new string('v', 100_000)}").ToArray();
         var responses = await client.PipelineAsync([.. values.Select(value => new[] { "ECHO", value })]);
         Assert.Equal(values.Select(value => $"\"{value}\""), responses);

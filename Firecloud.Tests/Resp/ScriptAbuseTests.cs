@@ -30,7 +30,7 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
     }
 
     [Fact]
-    public void Script_buffer_leaves_a_large_array_to_the_garbage_collector()
+    public void ScriptBuffer_Trim_allows_a_large_array_to_be_garbage_collected()
     {
         var buffer = new ScriptBuffer(64 << 20);
         var array = Fill();

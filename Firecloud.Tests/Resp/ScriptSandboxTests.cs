@@ -203,9 +203,10 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
         Assert.Equal("nil", await client.ExecuteAsync("GET", key));
     }
 
-    // The hash part is full, and its fractional keys collide. Rebuilding it for each element would exceed the test's timeout.
+    // The script fills the hash part of a Lua table with colliding keys. If table.insert rehashed the table for each shifted
+    // element, the test would time out.
     [Fact]
-    public async Task Insert_shifts_a_table_with_holes_without_rebuilding_it_for_each_element()
+    public async Task Lua_table_insert_does_not_rehash_a_sparse_table_for_each_shifted_element()
     {
         const string Body = """
             local t = {}

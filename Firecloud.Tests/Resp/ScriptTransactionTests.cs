@@ -26,7 +26,7 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
     [Theory]
     [InlineData("redis.call('INCR', KEYS[1]) redis.call('HSET', KEYS[2], 'state', 'done')", 2)]
     [InlineData("redis.call('HSET', KEYS[1], 'state', 'done')", 1)]
-    public async Task Script_runs_once_when_another_script_has_written_its_undeclared_key_as_a_declared_one(
+    public async Task Script_is_not_rerun_when_its_undeclared_key_was_declared_and_written_by_another_script(
         string complete,
         int keys
     )
@@ -34,7 +34,8 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
         const string Remove = "redis.call('INCR', KEYS[1]) redis.call('DEL', ARGV[1])";
         await using var client = await fixture.ConnectAsync();
         var (queue, job) = (NewKey(), NewKey());
-        await client.ExecuteAsync("EVAL", Remove, "1", queue, job); // The node learns that the script uses undeclared keys.
+        // Run the script once, so that the node learns that it uses undeclared keys.
+        await client.ExecuteAsync("EVAL", Remove, "1", queue, job);
         await client.ExecuteAsync(
             "EVAL",
             "redis.call('INCR', KEYS[1]) redis.call('HSET', ARGV[1], 'state', 'new')",

@@ -100,7 +100,7 @@ public sealed class SlowLogTests : IAsyncLifetime
     [InlineData("get", "SELECT 0", "GET a", "PING")]
     [InlineData("set", "SELECT 0", "GET a", "SET b 1")]
     [InlineData("exec", "SELECT 0", "MULTI", "SET b 1", "EXEC")]
-    public async Task Wait_of_a_pipeline_is_charged_to_its_first_write_or_else_its_first_read(string cause, params string[] lines)
+    public async Task Pipeline_wait_time_is_attributed_to_the_first_write_or_else_first_read(string cause, params string[] lines)
     {
         await using var other = await LogInAsync("other");
         _cluster.Node(0).Load.SlowLog.Clear(user: null);
@@ -108,7 +108,7 @@ public sealed class SlowLogTests : IAsyncLifetime
         for (var i = 0; i < 10; i++)
             await other.PipelineAsync([.. lines.Select(line => line.Split(' '))]);
 
-        // The minimum of several runs is not affected by process pauses.
+        // Compare the minimum wait time over several runs, so that process pauses do not affect the result.
         var commands = Entries.GroupBy(entry => entry.Command, entry => entry.DurationMicros - entry.RunMicros);
         Assert.Equal(cause, commands.MaxBy(waits => waits.Min())!.Key);
     }

@@ -6,7 +6,7 @@ namespace Firecloud.Tests.Resp;
 public sealed class SnapshotReadTests
 {
     [Fact]
-    public async Task Batch_of_reads_is_one_request_and_falls_back_for_a_tree_or_large_values()
+    public async Task Pipelined_reads_use_one_snapshot_request_and_fall_back_to_ordinary_reads_when_necessary()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();
@@ -40,7 +40,7 @@ public sealed class SnapshotReadTests
     }
 
     [Fact]
-    public async Task Repeated_key_counts_once_toward_the_limit_of_a_snapshot()
+    public async Task Repeated_key_counts_once_toward_the_key_limit_of_a_snapshot_read()
     {
         const int Batches = 20;
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);

@@ -6,12 +6,12 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-/// <summary>Tests the listeners of a node in protected mode whose addresses are <c>*:port</c>.</summary>
+/// <summary>Tests a node in protected mode that listens on wildcard addresses (<c>*:port</c>).</summary>
 public sealed class WildcardListenerTests
 {
     private const string Settings = """firecloud { resp.listen = "*:0", resp.sentinel.listen = "*:0", http.listen = "*:0" }""";
 
-    // IPAddress.IsLoopback does not recognize the IPv4-mapped form of 127.0.0.2.
+    // The test connects from 127.0.0.2 because IPAddress.IsLoopback does not recognize the IPv4-mapped form of that address.
     [Theory]
     [InlineData("[::1]", "[::1]")]
     [InlineData("127.0.0.1", "127.0.0.2")]

@@ -59,7 +59,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public async Task Node_checks_every_key_of_a_snapshot_read()
+    public async Task Node_checks_access_rights_for_every_key_of_a_snapshot_read()
     {
         Assert.Equal(RefusalCode.PermissionDenied, await ReadAsync(App, new Key("private")));
         Assert.Equal(RefusalCode.BadRequest, await ReadAsync(fixture.Reader, LogSlots.Keys[0]));

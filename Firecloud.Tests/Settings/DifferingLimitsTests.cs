@@ -5,7 +5,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Settings;
 
-/// <summary>Tests rolling restarts that change the size limits or the caches.</summary>
+/// <summary>Tests rolling restarts that change the size limits or the cache settings.</summary>
 [Trait("Category", "Extended")]
 public sealed class DifferingLimitsTests
 {
@@ -61,12 +61,12 @@ public sealed class DifferingLimitsTests
     }
 
     [Fact]
-    public async Task Value_above_a_lowered_limit_is_replicated_and_read()
+    public async Task Existing_value_is_still_replicated_and_readable_after_the_size_limit_is_lowered()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], High + Timeout);
         Assert.Equal(ResultKind.Done, (await cluster.PutAsync(0, "k", LargeValue, 60_000)).Kind);
 
-        // The stores are in memory, so each node must copy the value from the others.
+        // Restart every node. The stores are in memory, so each restarted node must copy the value from the others.
         for (var node = 0; node < cluster.Count; node++)
         {
             await RestartAsync(cluster, node, Low, LowLimits);
@@ -79,7 +79,7 @@ public sealed class DifferingLimitsTests
     }
 
     [Fact]
-    public async Task Client_learns_changed_limits_without_losing_a_session()
+    public async Task Client_receives_changed_size_limits_without_reconnecting()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Low);
         await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)]);
@@ -91,7 +91,7 @@ public sealed class DifferingLimitsTests
     }
 
     [Fact]
-    public async Task Status_has_the_same_checksum_only_for_the_same_caches()
+    public async Task Nodes_report_the_same_cache_checksum_only_if_their_cache_settings_are_equivalent()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], Low + """firecloud.storage.caches = ["a*", 3]""");
         await RestartAsync(cluster, 1, """firecloud.storage.caches = [3, "a*"]""", LowLimits);

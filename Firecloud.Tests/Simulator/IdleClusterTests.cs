@@ -5,17 +5,20 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Simulator;
 
-/// <summary>Counts the protocol messages of idle clusters. The simulator includes neither the transport nor gossip.</summary>
+/// <summary>
+/// Tests how many protocol messages an idle cluster sends. Transport and gossip traffic are not simulated, so they are not
+/// counted.
+/// </summary>
 public sealed class IdleClusterTests(ITestOutputHelper output)
 {
     private const int TickMs = 250;
     private const int WarmUpSeconds = 10;
 
-    // In this time, each of 25 cells refreshes the map of every other cell once.
+    // Long enough for each of 25 cells to resend the cluster map to every other cell once.
     private const int Seconds = 160;
 
     [Fact, Trait("Category", "Extended")]
-    public void Idle_node_of_100_sends_about_as_many_messages_as_a_node_of_16() =>
+    public void Idle_message_rate_per_node_is_about_the_same_with_100_nodes_as_with_16() =>
         Assert.InRange(CountMessagesPerNode(cells: 25), 1, 1.1 * CountMessagesPerNode(cells: 4));
 
     private long CountMessagesPerNode(int cells)

@@ -23,7 +23,7 @@ public sealed class CacheScanTests : IDisposable
     public void Dispose() => _store.Dispose();
 
     [Fact]
-    public void Batch_has_only_the_cache_entries_that_expire()
+    public void Eviction_batch_contains_only_cache_entries_that_have_an_expiration()
     {
         Put("cache:late", expiresAt: 30);
         Put("\0db\03\0any", expiresAt: 20);
@@ -76,7 +76,7 @@ public sealed class CacheScanTests : IDisposable
     }
 
     [Fact]
-    public void Each_pass_selects_about_the_least_recently_used_fifth_regardless_of_the_expiration()
+    public void Scan_pass_selects_roughly_the_least_recently_used_20_percent_regardless_of_expiration_time()
     {
         for (var i = 0; i < 5000; i++)
         {
@@ -93,7 +93,7 @@ public sealed class CacheScanTests : IDisposable
     }
 
     [Fact]
-    public void Scan_gets_past_old_entries_that_cannot_be_evicted()
+    public void Scan_selects_newer_entries_when_the_oldest_entries_cannot_be_evicted()
     {
         for (var i = 0; i < 100; i++)
             Put($"cache:__MSFT_HCT__{i}", expiresAt: 1);

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Coordinators.Origins;
 
-/// <summary>The source of a request, which determines where the coordinator sends the reply.</summary>
+/// <summary>Identifies the source of a request, which determines where the coordinator sends the reply.</summary>
 internal interface IRequestOrigin;
 
 /// <summary>The origin of the requests that come from the coordinator's own gateway.</summary>

@@ -4,8 +4,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Coordinators.Shards;
 
 /// <summary>
-/// Holds the replies to requests that write nothing, such as gets. A reply is sent once the version that it returns is
-/// chosen and a quorum has confirmed the log ballot. The confirmation must have been requested after the request arrived.
+/// Holds back the replies to read-only requests, such as gets. A reply is sent once the version that it returns is chosen and a
+/// quorum has confirmed the ballot of the commit log. That confirmation must have been requested after the read arrived.
 /// </summary>
 internal sealed class DeferredReplyQueue(ProposerContext context)
 {
@@ -21,7 +21,7 @@ internal sealed class DeferredReplyQueue(ProposerContext context)
     public void Add(KeyState state, PendingOperation pendingOperation, Reply reply, bool confirmed) =>
         Add(state, state.Latest!, pendingOperation, reply, confirmed || pendingOperation.Origin is SnapshotAttempt);
 
-    /// <summary>Queues a reply that waits for the given record instead of the key's latest one.</summary>
+    /// <summary>Queues a reply that is based on the given record instead of the key's latest record.</summary>
     public void Add(KeyState state, Record record, PendingOperation pendingOperation, Reply reply, bool confirmed)
     {
         var deferred = new DeferredReply(pendingOperation, state, record, reply) { IsConfirmed = confirmed };
@@ -32,7 +32,9 @@ internal sealed class DeferredReplyQueue(ProposerContext context)
             _unconfirmed.Add(deferred);
     }
 
-    /// <summary>Starts one Confirm for the replies of all shards that were queued since the last call.</summary>
+    /// <summary>
+    /// Starts a single ballot confirmation that covers all replies queued since the previous call, across all shards.
+    /// </summary>
     public void Flush()
     {
         if (_unconfirmed.Count > 0 && context.Log.Owner.IsOwner)

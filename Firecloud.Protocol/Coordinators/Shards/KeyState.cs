@@ -32,7 +32,10 @@ internal sealed class KeyState(Key key, KeyCache cache)
         }
     }
 
-    /// <summary>Gets or sets the record that precedes the writes and the commit in the outbox, or null if unknown.</summary>
+    /// <summary>
+    /// Gets or sets the key's record as it was before the writes that are queued but not yet sent. The value is null if there are
+    /// no such writes or the record is unknown.
+    /// </summary>
     public Record? BeforeUnsentWrites { get; set; }
 
     /// <summary>Gets the latest value as the next write's delta base, which is empty if the value is absent or unknown.</summary>

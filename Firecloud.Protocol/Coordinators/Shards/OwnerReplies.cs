@@ -28,7 +28,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             ? FromCurrentRecord(request, record, Outcome.Applied)
             : WithReadVersion(request, record, owner.NextVersion(), context.LatestWallMs);
 
-    /// <summary>Creates the reply for a snapshot read. Without records, it declines the read.</summary>
+    /// <summary>Creates the reply to a snapshot read. Pass null for the records to decline the read.</summary>
     public Reply ForSnapshot(Request request, Record[]? records) =>
         WithoutValue(request, owner.NewestChosen) with
         {
@@ -54,7 +54,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
         state.LockQueue?.Executor.Abandon(state.LockQueue, unsentStatus);
         foreach (var unsent in state.Waiting.Concat(state.DeferredReplies.ToArray().Select(a => a.PendingOperation)))
             context.Outbox.Reply(unsent.Origin, NotExecuted(unsent.Request, unsentStatus));
-        state.DeferredReplies.Truncate(0); // The Confirm of the log ballot can outlive the ballot of this shard.
+        // Discard the deferred replies, so that a ballot confirmation that is still in flight does not send a second reply.
+        state.DeferredReplies.Truncate(0);
         foreach (var call in state.InFlight.ToArray())
         {
             if (call.PendingOperation is not { } sent)

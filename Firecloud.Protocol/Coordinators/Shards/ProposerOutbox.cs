@@ -36,7 +36,10 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
 
     public void Reply(IRequestOrigin origin, Reply reply) => Replies.Add((origin, reply));
 
-    /// <summary>Keeps the record of a key for snapshot reads, before a write or a commit of the key is queued.</summary>
+    /// <summary>
+    /// Saves a key's current record, so that snapshot reads can use it until the next write is sent. Call this method before
+    /// queuing a write or a commit for the key.
+    /// </summary>
     public void BeforeWrite(KeyState state)
     {
         if (state is not { BeforeUnsentWrites: null, IsCommitting: false, Latest: not null })
@@ -45,7 +48,7 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
         _withUnsentWrites.Add(state);
     }
 
-    /// <summary>Records that any queued write may now reach a replica.</summary>
+    /// <summary>Discards the records saved for snapshot reads, because the queued writes may now reach a replica.</summary>
     public void OnWritesSent()
     {
         _withUnsentWrites.ForEach(static state => state.BeforeUnsentWrites = null);

@@ -197,7 +197,8 @@ internal sealed class QuorumCallTable(
             var extraMs = call.IsDone ? 0 : NowMs - call.StartedMs - limits.RetransmitAfterMs;
             call.BackoffEndMs = NowMs + Math.Clamp(extraMs, 0, 3L * limits.RetransmitAfterMs);
             call.SentMs = call is RecordCall { Owner: null } ? call.SentMs : NowMs;
-            outbox.OnWritesSent(); // The call may still be waiting for its first transmission.
+            // Mark the queued writes as sent, because this retransmission may be the first time that a write leaves the node.
+            outbox.OnWritesSent();
             for (var i = 0; i < _memberCount; i++)
             {
                 if (unresponsive.Contains(i))

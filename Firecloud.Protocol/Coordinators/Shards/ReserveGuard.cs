@@ -36,8 +36,8 @@ internal sealed class ReserveGuard(ProposerContext context)
     public long GrowthBudgetBytes => IsActive ? GetBudgetBytes(ReserveTier.Growth) : long.MaxValue;
 
     /// <summary>
-    /// Returns the status with which a request is rejected without reading its key, or null. A retry is never rejected, because
-    /// an earlier attempt may have been applied and the client needs that result.
+    /// Returns the rejection status if there is not enough space for a request, or null to admit it. A retry is never rejected,
+    /// because an earlier attempt may have been applied and the client needs that result.
     /// </summary>
     public ReplyStatus? GetRejectionReason(Request request)
     {

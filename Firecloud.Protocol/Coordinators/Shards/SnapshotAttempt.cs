@@ -5,8 +5,9 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Coordinators.Shards;
 
 /// <summary>
-/// One attempt to take the records of a <see cref="SnapshotRead"/> from the cache in a single turn. It submits a get for each key
-/// that is not ready, which loads the key, expires it or waits for its writes. Another attempt follows those gets.
+/// Represents one attempt to serve a <see cref="SnapshotRead"/> atomically from the owner's cache. If a key is not cached, may
+/// have expired or has writes in flight, the attempt submits a get for that key. The snapshot read is retried when those gets
+/// complete.
 /// </summary>
 internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first, PendingOperation pending) : IRequestOrigin
 {
@@ -17,7 +18,9 @@ internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first,
     private int _replyCount;
     private bool _isDeclined;
 
-    /// <param name="anchor">The state of the request's own key, which holds the reply until the ballot is confirmed.</param>
+    /// <param name="anchor">
+    /// The state of the request's first key. The reply is queued there until a quorum confirms the ballot.
+    /// </param>
     public void Run(KeyState anchor)
     {
         var records = new Record[_keys.Length];
@@ -51,12 +54,13 @@ internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first,
             Wait(_awaited);
     }
 
-    /// <summary>Handles the reply to one of the gets.</summary>
-    /// <returns>The request if it must be submitted again now, and otherwise null.</returns>
+    /// <summary>Handles the reply to a get that this attempt submitted for a key that was not ready.</summary>
+    /// <returns>The snapshot read request if the caller must now resubmit it; otherwise, null.</returns>
     public PendingOperation? OnReply(Reply reply)
     {
         var key = _awaited![(int)reply.Id.Number];
-        // A commit ends within a round trip, but a lock can outlast the request.
+        // Wait for a commit in progress, because it completes within a round trip. Do not wait for a lock, which can be held for
+        // longer than the request timeout.
         var waitsForCommit =
             reply.Status == ReplyStatus.Waiting && context.Log.GetOwner(key).FindLoaded(key)?.Latest!.Lock is null;
         if (waitsForCommit || _isDeclined)
@@ -78,7 +82,8 @@ internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first,
         var record = rules.Reads.FindVisible(state.Latest!, state.BeforeUnsentWrites, state.IsCommitting, state.DecidedUpTo);
         if (record is null or { ExpiresAt: 0 })
             return record;
-        // The start of a lease is known only for the latest record.
+        // The lease start time is tracked only for the latest record, so assume that an older record with a lease may have
+        // expired.
         var mayHaveExpired =
             record == state.Latest
                 ? owner.IsExpired(state)

@@ -4,8 +4,9 @@ using Firecloud.Protocol.Replicas;
 namespace Firecloud.Protocol.Coordinators.Throttling;
 
 /// <summary>
-/// Delays the writes of a restore, an import or a prefix deletion while they delay clients. A replica's
-/// <see cref="BulkStepPacer"/> cannot delay them, because they share their Accept messages with the writes of clients.
+/// Throttles the writes of a restore, an import or a prefix deletion when they slow down client requests. A replica's
+/// <see cref="BulkStepPacer"/> cannot throttle these writes, because they are batched with client writes in the same Accept
+/// messages.
 /// </summary>
 internal sealed class BulkWritePacer
 {

@@ -87,6 +87,6 @@ internal sealed record ProposerLimits(
     /// </summary>
     public int MaxBatches { get; init; } = 1;
 
-    /// <summary>Gets the keys whose writes wait for eviction.</summary>
+    /// <summary>Gets the keys that are cache entries. Writes to these keys wait for eviction when cache space runs out.</summary>
     public CacheKeys Caches { get; init; } = CacheKeys.None;
 }

@@ -34,7 +34,9 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
 
     public byte[] ToArray() => WrittenSpan.ToArray();
 
-    /// <summary>Ends the use of the writer, and returns its bytes. They are copied if much of the buffer is unused.</summary>
+    /// <summary>
+    /// Returns the written bytes, and copies them only if much of the buffer is unused. The writer must not be used afterwards.
+    /// </summary>
     public ArraySegment<byte> Detach() => Capacity - Length > Length / 8 ? ToArray() : new ArraySegment<byte>(_buffer, 0, Length);
 
     /// <summary>Gets the bytes written so far. The span is valid only until the next write.</summary>

@@ -10,7 +10,7 @@ namespace Firecloud.Protocol.Model;
 /// </summary>
 internal static class HashEdit
 {
-    // The space for the result of an increment, so that the buffer of a small edit need not grow.
+    // The extra bytes reserved for the result of an increment, so that the output buffer rarely needs to grow.
     private const int MaxSumBytes = 32;
 
     /// <summary>Returns true if the change modifies the fields of a hash.</summary>

@@ -287,7 +287,7 @@ internal record Operation
     /// <summary>Creates an operation that deletes a cache entry if it still has the given version.</summary>
     public static Operation Evict(RecordVersion expected) => CompareAndSet(expected, null) with { FreesSpace = true };
 
-    /// <summary>Gets a value indicating whether <see cref="Evict"/> has created the operation.</summary>
+    /// <summary>Gets a value indicating whether the operation is a cache eviction created by <see cref="Evict"/>.</summary>
     public bool IsEviction => FreesSpace && Kind == OperationKind.CompareVersionAndSet && Value is null;
 
     /// <summary>Creates an operation that adds <paramref name="delta"/> to the integer value of a key.</summary>

@@ -37,7 +37,7 @@ internal enum Outcome : byte
 /// </param>
 internal readonly record struct DedupEntry(RequestId Id, RecordVersion Version, Outcome Outcome, long Number)
 {
-    /// <summary>The numeric result of an eviction, and of a get that finds its tombstone.</summary>
+    /// <summary>The sentinel result that marks an eviction. A get that finds an evicted key also returns it.</summary>
     public const long Evicted = -1;
 }
 

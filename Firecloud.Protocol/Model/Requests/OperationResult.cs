@@ -148,7 +148,10 @@ internal readonly record struct OperationResult(ResultKind Kind)
         init => _rare = value == UnknownWrite ? _rare : (_rare ?? RareFields.None) with { UnknownWrite = value };
     }
 
-    /// <summary>Gets the record of each key of a <see cref="SnapshotRead"/>, or null if the owner has not served one.</summary>
+    /// <summary>
+    /// Gets the records returned by a <see cref="SnapshotRead"/>, one per key. The value is null for other operations and for a
+    /// snapshot read that was declined or failed.
+    /// </summary>
     internal Record[]? Records
     {
         get => _rare?.Records;

@@ -14,7 +14,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// <summary>Returns a conservative estimate of the time to replicate the given number of bytes, in milliseconds.</summary>
     public static long EstimateTransferMs(long bytes) => bytes / (8 << 10);
 
-    /// <summary>Returns the smaller value of each limit.</summary>
+    /// <summary>Combines two sets of limits by taking the minimum of each limit.</summary>
     public static SizeLimits Min(SizeLimits left, SizeLimits right) =>
         new(Math.Min(left.MaxKeyBytes, right.MaxKeyBytes), Math.Min(left.MaxValueBytes, right.MaxValueBytes))
         {

@@ -1,17 +1,23 @@
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
-/// A get that reads several keys at one instant. The owner may decline it by returning no <see cref="OperationResult.Records"/>,
-/// as every node of version 1.0 does. See "Snapshot reads" in docs/internals/commit-log.md.
+/// Provides helpers for snapshot reads, which read several keys atomically in one request. The owner may decline a snapshot read
+/// by returning no <see cref="OperationResult.Records"/>; version 1.0 nodes always do so. See "Snapshot reads" in
+/// docs/internals/commit-log.md.
 /// </summary>
 internal static class SnapshotRead
 {
     public const int MaxKeys = 1024;
 
-    /// <summary>The maximum total size of the keys, and that of the values, in bytes.</summary>
+    /// <summary>
+    /// The maximum total size of the keys in a snapshot read, in bytes. The same limit applies separately to the values.
+    /// </summary>
     public const int MaxBytes = 512 << 10;
 
-    /// <summary>Returns the operation for the first key, or null if the keys exceed the limits or have no common owner.</summary>
+    /// <summary>
+    /// Creates a snapshot read, which the caller must submit for the first key. Returns null if the keys exceed the limits or are
+    /// not all in the same cell.
+    /// </summary>
     public static Operation? TryCreate(Key[] keys, ClusterMap? map)
     {
         if (keys.Length is 0 or > MaxKeys || keys.Sum(key => (long)key.Length) > MaxBytes)
@@ -21,7 +27,10 @@ internal static class SnapshotRead
         return isInOneCell ? new Operation { Kind = OperationKind.Get, SnapshotKeys = keys } : null;
     }
 
-    /// <summary>Returns true if the keys must be read in another way, which also attributes an error to its key.</summary>
+    /// <summary>
+    /// Returns true if the snapshot read was declined or rejected, so that the caller must fall back to ordinary reads. The
+    /// fallback also reveals which key caused an error.
+    /// </summary>
     public static bool IsDeclined(in OperationResult result) =>
         result is { Kind: ResultKind.Done, Records: null } or { Reason: RefusalCode.BadRequest or RefusalCode.PermissionDenied };
 

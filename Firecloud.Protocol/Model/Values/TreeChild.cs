@@ -4,13 +4,16 @@ namespace Firecloud.Protocol.Model;
 /// A reference to a subtree of a B+-tree. The subtree's top node is either inline (embedded in its parent) or stored in a
 /// separate record, called a page.
 /// </summary>
-/// <remarks>This is a class because every edit copies the children of the nodes on its path.</remarks>
+/// <remarks>
+/// This is a reference type because every edit copies the child lists along its path, and references are cheaper to copy than
+/// structs.
+/// </remarks>
 internal sealed record TreeChild
 {
     /// <summary>The typical encoded size of a page reference in bytes, excluding the separator key.</summary>
     public const int OverheadBytes = 14;
 
-    /// <summary>The memory that a child uses in a decoded node, in bytes.</summary>
+    /// <summary>The memory usage of one child reference in a decoded tree node, in bytes.</summary>
     public const int MemoryBytes = 88;
 
     // The upper bound for decoded subtree counts and sizes. They are untrusted, and adding them up must not overflow.

@@ -76,7 +76,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Gets_and_snapshot_reads_of_all_shards_share_one_Confirm_of_the_log_ballot()
+    public void Gets_and_snapshot_reads_on_different_shards_share_one_ballot_confirmation()
     {
         var sent = _owner.Submit(
             Make.Request(901, Operation.Get, key: A),
@@ -91,7 +91,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Get_has_only_one_reply_if_its_shard_is_lost_before_the_Confirm_returns()
+    public void Get_receives_exactly_one_reply_if_shard_ownership_is_lost_during_ballot_confirmation()
     {
         var get = _owner.Send(A, Operation.Get);
         _owner.Proposer.ObserveBallot(1, Make.Ballot(50, 2));
@@ -118,7 +118,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Snapshot_read_precedes_an_unsent_write_and_a_lock_in_memory()
+    public void Snapshot_read_returns_old_values_without_waiting_for_unsent_writes_or_in_memory_locks()
     {
         _owner.PrepareCommit("locked", [A]);
         _owner.Submit(Make.Request(901, Make.Put("new"), _owner.GetBallot(B), key: B), Make.Request(902, ReadBoth, key: A));
@@ -127,7 +127,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Snapshot_read_waits_for_a_write_that_has_only_been_retransmitted()
+    public void Snapshot_read_waits_for_a_queued_write_that_was_first_sent_by_a_retransmission()
     {
         _owner.Proposer.Submit(Make.Request(901, Make.Put("new"), _owner.GetBallot(B), key: B), LocalOrigin.Instance);
         _owner.Proposer.Context.Calls.Retransmit([1], sentUntilMs: long.MaxValue);
@@ -135,7 +135,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Snapshot_read_loads_its_keys_at_a_new_owner_and_is_redirected_by_the_old_one()
+    public void Snapshot_read_is_served_by_the_new_owner_and_redirected_by_the_old_owner()
     {
         var next = TakeOver(1);
         next.Run(B, Make.Put("new"));
@@ -144,7 +144,7 @@ public sealed class CommitLogTests
     }
 
     [Theory, InlineData("locked"), InlineData("large")]
-    public void Snapshot_read_is_declined_if_a_key_is(string state)
+    public void Snapshot_read_is_declined_if_a_key_is_locked_or_its_value_is_too_large(string state)
     {
         var acquire = TransactionStep.CreateLock(new TransactionLock(_owner.Attempt, default, 1, 250), 1);
         _owner.Run(B, state == "locked" ? acquire : Operation.Put(new byte[SnapshotRead.MaxBytes]));

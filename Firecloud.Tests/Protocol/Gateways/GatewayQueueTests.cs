@@ -77,7 +77,7 @@ public sealed class GatewayQueueTests
     }
 
     [Fact]
-    public void Eviction_ends_the_backoff_of_the_cache_write_with_the_earliest_deadline()
+    public void Gateway_retries_the_cache_write_with_the_earliest_deadline_as_soon_as_eviction_frees_space()
     {
         _harness.Gateway.AwaitsEviction = _ => true;
         Submit(timeoutMs: 5000);

@@ -22,7 +22,7 @@ public sealed class CacheAdmissionTests
     [InlineData(5L, 1L, null, null, 5L)]
     [InlineData(1L, 5L, null, null, 5L)]
     [InlineData(4L, 3L, 2L, 1L, 3L)]
-    public void Free_space_is_that_of_the_best_quorum(long? master, long? first, long? second, long? third, long? expected)
+    public void FreeBytes_uses_quorum_with_most_free_space(long? master, long? first, long? second, long? third, long? expected)
     {
         foreach (var (member, freeBytes) in new[] { master, first, second, third }.Index())
         {
@@ -51,7 +51,7 @@ public sealed class CacheAdmissionTests
     }
 
     [Fact]
-    public void Limited_number_of_tags_is_written_while_pages_wait()
+    public void Full_cache_admits_a_limited_number_of_writes_without_an_expiration()
     {
         ReportFull(freeBytes: 0, nowMs: 0);
 

@@ -6,7 +6,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Protocol.Space;
 
-/// <summary>Fills a store in steps and empties it again. A twentieth of its capacity is garbage.</summary>
+/// <summary>Tests the low-space thresholds by gradually filling and emptying a store that contains 5% garbage.</summary>
 public sealed class SpacePolicyTests
 {
     private const long MiB = 1 << 20;
@@ -21,7 +21,7 @@ public sealed class SpacePolicyTests
     [InlineData(16_000, false, false, "warn, cancel backups")]
     [InlineData(32, false, true, "evict, stop caches, warn, cancel backups")]
     [InlineData(32, false, false, "warn, cancel backups")]
-    public void Reactions_start_in_order_and_end_when_space_returns(long capacityMiB, bool isOnDisk, bool hasCaches, string order)
+    public void Low_space_actions_start_and_stop_in_threshold_order(long capacityMiB, bool isOnDisk, bool hasCaches, string order)
     {
         var store = new Store(capacityMiB * MiB, isOnDisk, hasCaches);
 

@@ -117,7 +117,7 @@ public class SessionSimulationTests
     }
 
     [Theory, InlineData(4), InlineData(12), InlineData(96)]
-    public void Idle_sessions_of_a_group_together_send_four_keepalives_per_second(int groupSize)
+    public void Idle_sessions_send_about_four_keepalives_per_second_in_total_regardless_of_their_number(int groupSize)
     {
         const int Seconds = 240;
         var mesh = new Mesh(1, lossless: true);

@@ -89,7 +89,7 @@ public class StreamTests
     }
 
     [Fact]
-    public void StreamSender_accepts_a_message_above_its_capacity_while_less_than_half_is_in_use()
+    public void StreamSender_accepts_an_oversized_message_if_its_buffer_is_less_than_half_full()
     {
         var sender = new StreamSender(capacityBytes: 1_000, windowBytes: 100);
         Assert.True(sender.TryWrite(new byte[100]));

@@ -19,7 +19,7 @@ internal static class HangfireLoad
     /// <summary>The job, which lets a producer enqueue another one.</summary>
     public static void Run() => FreeSlots.Release();
 
-    /// <summary>Creates a metric for a store without TLS or passwords.</summary>
+    /// <summary>Creates a metric that measures Hangfire job throughput against a server without TLS or authentication.</summary>
     public static Metric CreateMetric(Contender contender) =>
         Metric.Create<IRespStore>("Hangfire jobs", contender, (store, time) =>
             MeasureAsync(ConfigurationOptions.Parse($"127.0.0.1:{store.Ports[0]}"), WorkMeter.ForMaster(store), time)

@@ -19,7 +19,9 @@ internal static class SessionLoad
 
     private static readonly DistributedCacheEntryOptions IdleTimeout = new() { SlidingExpiration = TimeSpan.FromMinutes(20) };
 
-    /// <summary>Creates a metric for requests that read their session, in a store without TLS or passwords.</summary>
+    /// <summary>
+    /// Creates a metric that measures the throughput of session reads against a server without TLS or authentication.
+    /// </summary>
     public static Metric CreateMetric(Contender contender) =>
         Metric.Create<IRespStore>("requests that read a session", contender, (store, time) =>
             MeasureAsync(

@@ -10,7 +10,7 @@ internal sealed class WorkMeter(Func<Task<Dictionary<string, double>>> readCount
 {
     public static readonly WorkMeter RateOnly = new(() => Task.FromResult(new Dictionary<string, double>()));
 
-    /// <summary>Creates a meter for the CPU time of the first server.</summary>
+    /// <summary>Creates a meter that records the CPU time of the master, which is the first server in the group.</summary>
     public static WorkMeter ForMaster(IServerGroup store) =>
         new(() =>
             Task.FromResult(new Dictionary<string, double> { [LoadMetrics.MasterCpu] = 1e6 * store.Servers[0].CpuSeconds })

@@ -7,7 +7,10 @@ using StackExchange.Redis;
 
 namespace Firecloud.Bench.Cells;
 
-/// <summary>A preloaded cluster with equal cells and <see cref="LimitedLinks"/>, and one client of each kind.</summary>
+/// <summary>
+/// A benchmark cluster with equally sized cells, preloaded keys and rate-limited links (<see cref="LimitedLinks"/>). It provides
+/// one .NET client and one Redis client.
+/// </summary>
 internal sealed class CellCluster : IAsyncDisposable
 {
     private const int KeyCount = 1000;
@@ -15,11 +18,11 @@ internal sealed class CellCluster : IAsyncDisposable
     private const int RedisPort = 7379;
     private const int RedisClusterPort = 7579;
 
-    // A full link delays the master's heartbeats by more than the default margin. The master would be demoted, and so would each
-    // member that took over its load.
+    // Raise the threshold at which a member counts as slow. A saturated link delays heartbeats beyond the default threshold,
+    // which would demote the master and then each member that took over its load.
     private const string Settings = "firecloud.advanced.health.slow-margin = 200 ms";
 
-    // The texts of the log messages F105 and F106.
+    // Substrings of the log messages that report a link failure (F105 and F106).
     private static readonly string[] LinkFailureTexts = ["is down; relaying", "is unreachable over UDP"];
 
     private readonly ProcessCells _cells;
@@ -40,7 +43,7 @@ internal sealed class CellCluster : IAsyncDisposable
             File.AppendAllText(_cells.Nodes.ConfigFile(node), $"firecloud.resp.cluster.listen = \"{host}:{RedisClusterPort}\"\n");
     }
 
-    /// <summary>Gets the keys of each cell.</summary>
+    /// <summary>Gets the preloaded keys, grouped by the cell that stores them.</summary>
     public string[][] KeysByCell { get; private set; } = [];
 
     public FirecloudClient Client => _cells.Client;

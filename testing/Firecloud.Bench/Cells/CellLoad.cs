@@ -7,12 +7,14 @@ using StackExchange.Redis;
 namespace Firecloud.Bench.Cells;
 
 /// <summary>
-/// A closed loop whose callers share one client. Each caller uses the keys of one cell, because callers of random keys would
-/// accumulate at one link while another is idle.
+/// A closed-loop workload whose callers share one client. Each caller uses the keys of only one cell. With random keys, callers
+/// would queue up at one cell's link while another link is idle.
 /// </summary>
 /// <param name="Id">The ID of the load's report rows.</param>
 /// <param name="Title">The description of the request and the client.</param>
-/// <param name="CallersPerCell">A number of callers that fills a link, but keeps its delay below the link timeout.</param>
+/// <param name="CallersPerCell">
+/// The number of concurrent callers per cell. It must saturate the link without raising its latency above the link timeout.
+/// </param>
 /// <param name="SendAsync">A function that sends one request for a key, and returns false if the response is wrong.</param>
 internal sealed record CellLoad(string Id, string Title, int CallersPerCell, Func<CellCluster, string, Task<bool>> SendAsync)
 {
@@ -82,7 +84,7 @@ internal sealed record CellLoad(string Id, string Title, int CallersPerCell, Fun
         }
     }
 
-    // A node would send a value that resembles the previous one as a delta.
+    // Uses random bytes, because a node would delta-encode similar values and so send less data.
     private static byte[] CreateValue()
     {
         var value = new byte[ValueBytes];
@@ -96,7 +98,7 @@ internal sealed record CellLoad(string Id, string Title, int CallersPerCell, Fun
     private static async Task<bool> GetWithRedisAsync(CellCluster cluster, string key) =>
         (await cluster.Redis.StringGetAsync(key)).Length() == ValueBytes;
 
-    // Returns the machine's times in the order of proc_stat(5). The fourth and the fifth are idle time and I/O wait.
+    // Returns the system-wide CPU time counters in the order of proc_stat(5). Index 3 is idle time and index 4 is I/O wait.
     private static long[] ReadProcessorTicks()
     {
         var fields = File.ReadLines("/proc/stat").First().Split(' ', StringSplitOptions.RemoveEmptyEntries);

@@ -1,6 +1,6 @@
-// Measures how the throughput of a cluster grows with its cells. All nodes share the processors of one machine, so each node gets
-// a resource of its own that is exhausted first: a slow network link. The nodes keep their data in memory, because they would
-// also share one disk.
+// Measures how cluster throughput scales with the number of cells. All nodes share the CPUs of one machine, so each node gets a
+// rate-limited network link, which becomes its bottleneck. The nodes keep their data in memory, so that the shared disk does not
+// limit them.
 using System.Globalization;
 using Firecloud.Bench.Runner;
 
@@ -10,7 +10,8 @@ internal static class CellsBench
 {
     private const double MinGainOfFourCells = 3.4;
 
-    // Beyond these percentages, a run has measured the machine instead of the links.
+    // A run is valid only if CPU usage stays below the maximum and link usage above the minimum (both in percent). Otherwise, the
+    // bottleneck was the machine and not the links.
     private const double MaxProcessorUse = 90;
     private const double MinLinkUse = 85;
 

@@ -16,24 +16,27 @@ internal static partial class LimitedLinks
     private const int Mtu = 1500;
     private const int BurstBytes = 2 * Mtu;
 
-    // A queue holds 150 ms of traffic. With seconds of delay, the retransmissions alone would keep such a slow link full.
+    // Limit each queue to 150 ms of traffic. With seconds of queuing delay, retransmissions alone would saturate such a slow
+    // link.
     private const int QueueBytes = BytesPerSecond * 150 / 1000;
 
     public static string GetHost(int node) => $"127.0.1.{node + 1}";
 
-    /// <summary>Removes all limits.</summary>
+    /// <summary>Removes all rate limits from the loopback interface.</summary>
     /// <exception cref="SetupException">The process does not run in the network namespace of scripts/bench.sh.</exception>
     public static async Task ResetAsync()
     {
         var loopback = NetworkInterface.GetAllNetworkInterfaces().Single(each => each.Name == "lo");
         if (loopback.GetIPProperties().GetIPv4Properties().Mtu != Mtu)
             throw new SetupException("This suite needs its own network namespace. Start it with 'scripts/bench.sh cells'.");
-        // Without this setting, TCP would pass up to 64 KiB through the limit as one packet.
+        // Disable segmentation offload. Otherwise, TCP would pass up to 64 KiB through the rate limiter as one packet.
         await RunAsync("ip", ["link set lo gso_max_segs 1"]);
         await RunAsync("tc", ["qdisc replace dev lo root handle 2: pfifo"]);
     }
 
-    /// <summary>Limits the first <paramref name="nodes"/> nodes. Call <see cref="ResetAsync"/> first.</summary>
+    /// <summary>
+    /// Applies the rate limit to the first <paramref name="nodes"/> nodes. Call <see cref="ResetAsync"/> before this method.
+    /// </summary>
     public static Task LimitAsync(int nodes) =>
         RunAsync("tc", ["qdisc replace dev lo root handle 1: htb", .. Enumerable.Range(0, nodes).SelectMany(DescribeLink)]);
 

@@ -10,7 +10,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Cells;
 
-/// <summary>Runs trials on a cluster under load, and checks the results of all clients afterwards.</summary>
+/// <summary>Runs fault-injection trials on a cluster under load, and then verifies the results of all clients.</summary>
 internal sealed class CellLab
 {
     private const int LockHolders = 2;
@@ -36,7 +36,7 @@ internal sealed class CellLab
 
     public ProcessCells Cells { get; }
 
-    /// <summary>Gets the workloads that a scenario can add to the load.</summary>
+    /// <summary>Gets the optional Redis workloads that a scenario can run in addition to the base load.</summary>
     public required RedisWorkloads Redis { get; init; }
 
     /// <summary>Starts a cluster, runs the trials of a scenario on it and adds the results to a report.</summary>

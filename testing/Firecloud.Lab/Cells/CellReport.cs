@@ -54,8 +54,8 @@ internal sealed class CellReport
     public string Table => LabTables.FormatTable(_rows);
 
     /// <summary>
-    /// Adds a trial's results: the recovery time of clients that the outage affects, and any downtime or errors of the other
-    /// clients. The longest pause covers both, except for the clients of killed nodes.
+    /// Adds a trial's results: the recovery time of the clients that the outage affects, and any downtime or errors of the other
+    /// clients. It also records the longest pause seen by any client whose node was not killed.
     /// </summary>
     /// <param name="trial">The trial.</param>
     /// <param name="clients">The clients, ordered by client index.</param>

@@ -173,7 +173,8 @@ internal static class CellScenarios
         await lab.InjectAsync(outage, $", {step.Name} ({(copied is { } fraction ? $"{100 * fraction:0}% copied" : "released")})");
     }
 
-    // If both cells keep their quorums and their links, the move must finish without the killed nodes.
+    // Ends an outage. If no shards became unavailable, first waits for the shard move to finish, which verifies that the move
+    // does not need the killed nodes.
     private static async Task HealAsync(CellLab lab, Outage outage, int source, int remainingShards)
     {
         if (outage.UnavailableGroups.Count > 0)
@@ -201,12 +202,13 @@ internal static class CellScenarios
 
         static Outage KillMasters(MoveNodes move) => new([move.Source[0], move.Target[0]], []);
 
-        // The balancer ignores the groups of shards, so each group has keys in both cells.
+        // The partition can affect every shard group, because the balancer may place shards of any group in the two partitioned
+        // cells.
         static Outage Partition(MoveNodes move) =>
             new([], [0, 1, 2, ShardGroups.Moving]) { Cut = GetLinks(move.Source, move.Target) };
     }
 
-    // Runs a 'firecloud cell' command, and injects an outage at a step of the first move that the balancer starts.
+    // Runs a 'firecloud cell' command, and injects an outage when the first resulting shard move reaches the given step.
     private static async Task ResizeAsync(
         CellLab lab,
         int count,
@@ -272,6 +274,6 @@ internal static class CellScenarios
         lab.Retire(dead);
     }
 
-    // The nodes that take part in a move. The master of each cell comes first.
+    // The nodes that take part in a shard move. The first node in each array is that cell's master.
     private sealed record MoveNodes(int[] Source, int[] Target, int Balancer);
 }

@@ -10,8 +10,8 @@ using Xunit.Sdk;
 namespace Firecloud.Lab.Cells;
 
 /// <summary>
-/// Runs a job queue and pipelines of transactions and scripts at the nodes of cell 0. Each acknowledged job must be delivered
-/// once, and the history of the pipelines must be strictly serializable.
+/// Runs two Redis workloads against cell 0: a job queue, and pipelines of transactions and scripts. Verifies that each
+/// acknowledged job is delivered exactly once and that the pipeline history is strictly serializable.
 /// </summary>
 internal sealed class RedisWorkloads(LabNetwork network, int seed, TimeSpan timeout)
 {
@@ -26,7 +26,7 @@ internal sealed class RedisWorkloads(LabNetwork network, int seed, TimeSpan time
 
     public IEnumerable<string> Violations => _violations;
 
-    /// <summary>Runs the workloads during the given trials, and then checks them.</summary>
+    /// <summary>Runs the workloads while the given trials execute, and then verifies the workloads' results.</summary>
     public async Task RunAsync(Func<Task> trials)
     {
         var queue = new ListWorkload(ShardGroups.GetKeyOfLastShard("jobs"));

@@ -25,7 +25,9 @@ internal static class ShardGroups
     /// <summary>Returns a key of the given group. The result is the same for the same arguments.</summary>
     public static string GetKey(int group, string name) => FindKey(name, shard => GetGroup(shard) == group);
 
-    /// <summary>Returns a key of the shard that the balancer moves first from any cell.</summary>
+    /// <summary>
+    /// Returns a key in the highest-numbered shard, which is the first shard that the balancer moves out of a cell.
+    /// </summary>
     public static string GetKeyOfLastShard(string name) => FindKey(name, shard => shard == Shards - 1);
 
     private static string FindKey(string name, Predicate<int> isShard) =>

@@ -4,7 +4,7 @@ using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Lab.Endurance;
 
-/// <summary>The steps of the producers and workers of a job queue that is stored in a list.</summary>
+/// <summary>Implements the producers and workers of a job queue that is stored in a Redis list.</summary>
 /// <param name="key">The key of the list.</param>
 internal sealed class ListWorkload(string key)
 {
@@ -12,16 +12,17 @@ internal sealed class ListWorkload(string key)
 
     public QueueChecker Checker { get; } = new();
 
-    /// <summary>Repeats a step of a worker until a queue has delivered its acknowledged jobs, or for at most 30 s.</summary>
+    /// <summary>Runs a worker until all acknowledged jobs have been delivered, or for at most 30 seconds.</summary>
     public static async Task DrainAsync(QueueChecker queue, Func<Task> work)
     {
-        // The minimum duration covers the jobs whose producers are still waiting for a response when the load ends.
+        // Run for at least two seconds, to also receive jobs whose producers were still waiting for a response when the load
+        // ended.
         var clock = Stopwatch.StartNew();
         while (clock.Elapsed < TimeSpan.FromSeconds(2) || (queue.Waiting > 0 && clock.Elapsed < MaxDrainTime))
             await work();
     }
 
-    /// <summary>Pushes one job, and returns a violation or null.</summary>
+    /// <summary>Pushes one job. Returns a description of any consistency violation, or null if there is none.</summary>
     public async Task<string?> PushAsync(StreamWorkload.Execute execute)
     {
         var job = Checker.BeginPush();
@@ -30,8 +31,9 @@ internal sealed class ListWorkload(string key)
     }
 
     /// <summary>
-    /// Returns the step of a worker, which moves a job to the worker's own list and removes it from there. The job therefore
-    /// survives a lost response. The callback receives a violation or null for each delivery.
+    /// Creates a function that runs one iteration of a worker. The worker moves each job to its own processing list before
+    /// removing it, so that a lost response does not lose the job. For each delivery, the callback receives a description of any
+    /// consistency violation, or null.
     /// </summary>
     public Func<Task> CreateWorker(StreamWorkload.Execute execute, int worker, Action<string?> report)
     {

@@ -85,7 +85,7 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : A
         simulation.Log?.Add($"{simulation.NowMs, 7} {this} starts");
     }
 
-    /// <summary>Records the result of each operation of a command that has run outside a group.</summary>
+    /// <summary>Records the operation results of a command that was executed directly instead of in a command group.</summary>
     public void SetDirectResults(params OperationResult[] results)
     {
         _results.Clear();

@@ -4,7 +4,9 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Simulator.Engine;
 
-/// <summary>A Redis connection to one incarnation of a node, which executes the steps of the server's state machine.</summary>
+/// <summary>
+/// Simulates a Redis connection to one incarnation of a node. It routes commands with the same state machine as the real server.
+/// </summary>
 /// <param name="simulation">The simulation run.</param>
 /// <param name="host">The object that runs the node's command groups.</param>
 /// <param name="id">The ID of the connection in the history.</param>
@@ -49,7 +51,8 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         {
             var commands = create();
             _batch = commands;
-            // In the history, the commands of an unordered user share a connection only if they belong to the same pipeline.
+            // The history checker requires commands with the same connection ID to take effect in order. If the user has disabled
+            // ordering, assign a new ID to each pipeline and to each independent command.
             var batchId = IsOrdered ? id : Workload.NextConnectionId();
             commands.ForEach(command =>
                 command.OnCalled(
@@ -127,7 +130,8 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
     private void ReadSnapshot(List<SimCommand> commands, Action finished)
     {
         var reads = commands.SelectMany(command => command.Operations).ToArray();
-        // A client's map can be outdated, so the owner must also handle keys of other cells.
+        // Sometimes omit the cluster map to simulate a client with a stale map, so that the owner also receives keys that belong
+        // to other cells.
         var map =
             simulation.Options.ReadOnlyBatchRate > 0 && simulation.Random.OneIn(2) ? null : Node.Gateway!.Router.Placement.Map;
         if (SnapshotRead.TryCreate(Array.ConvertAll(reads, read => read.Key), map) is not { } operation)

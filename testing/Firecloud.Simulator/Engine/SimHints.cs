@@ -7,8 +7,8 @@ using Firecloud.Simulator.Options;
 namespace Firecloud.Simulator.Engine;
 
 /// <summary>
-/// Draws the inputs of one node's coordinator that describe load and health. Safety must hold for any values, so they need not
-/// match the simulated cluster. They return to normal when the cluster heals.
+/// Generates random load and health signals for one node's coordinator. Safety must hold for any values, so the signals need not
+/// match the simulated cluster. They return to normal when fault injection ends.
 /// </summary>
 internal sealed class SimHints(Simulation simulation)
 {
@@ -16,7 +16,9 @@ internal sealed class SimHints(Simulation simulation)
     private readonly Contention _contention = new();
     private readonly LargeValueSizes _largeValues = new();
 
-    /// <summary>Adds a pacer to the limits, and makes the first key a cache entry.</summary>
+    /// <summary>
+    /// Returns limits that enable the pacing of large requests and treat the first simulated key as a cache entry.
+    /// </summary>
     public CoordinatorLimits Apply(CoordinatorLimits limits) =>
         limits with
         {
@@ -24,7 +26,9 @@ internal sealed class SimHints(Simulation simulation)
             Proposer = limits.Proposer with { Caches = new CacheKeys([simulation.Keys[0].Bytes], []) },
         };
 
-    /// <summary>Passes new inputs to a node's coordinator, and returns the view with those that belong to it.</summary>
+    /// <summary>
+    /// Passes new random load signals to a node's coordinator, and returns the membership view with random health signals added.
+    /// </summary>
     public CoordinatorView Draw(SimNode node, CoordinatorView view)
     {
         var coordinator = node.Coordinator!;

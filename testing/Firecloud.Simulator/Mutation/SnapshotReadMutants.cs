@@ -2,7 +2,7 @@ using Firecloud.Simulator.Options;
 
 namespace Firecloud.Simulator.Mutation;
 
-/// <summary>The faulty variants of snapshot reads.</summary>
+/// <summary>Defines the mutants that inject bugs into snapshot reads for mutation testing.</summary>
 internal static class SnapshotReadMutants
 {
     public static IReadOnlyList<Mutant> All { get; } =

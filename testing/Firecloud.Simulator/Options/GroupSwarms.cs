@@ -101,7 +101,8 @@ internal static class GroupSwarms
         );
 
     /// <summary>
-    /// Gets the swarm in which members appear to be warming up, installing an epoch, starved, or short of space.
+    /// Gets the swarm test configuration in which coordinators receive random load and health signals, such as reports that a
+    /// member is warming up or low on space.
     /// </summary>
     public static Swarm Hints { get; } = Create("hints", (options, r) =>
         {
@@ -109,7 +110,10 @@ internal static class GroupSwarms
             return focused with { DrawsHints = focused.FaultFreeLatencyLimitMs == 0 };
         });
 
-    /// <summary>Gets the swarm in which snapshot reads run beside commits, locks, expiration, takeovers and new epochs.</summary>
+    /// <summary>
+    /// Gets the swarm test configuration in which snapshot reads run concurrently with commits, locks, expirations, ownership
+    /// changes and reconfigurations.
+    /// </summary>
     public static Swarm SnapshotReads { get; } =
         Create("snapshot-reads", (options, r) =>
             WithReads(
@@ -125,7 +129,7 @@ internal static class GroupSwarms
             )
         );
 
-    /// <summary>Gets the swarm in which snapshot reads run while shards move between cells.</summary>
+    /// <summary>Gets the swarm test configuration in which snapshot reads run while shards move between cells.</summary>
     public static Swarm MovingSnapshotReads { get; } =
         Create("move-snapshot-reads", (options, r) =>
             WithReads(r.Pick(MoveSwarms.Transactions, CellLogSwarms.Moves).Focus(options, r), r)

@@ -50,10 +50,10 @@ internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int s
     private int _donePipelines;
     private int _pipelinesInFlight;
 
-    /// <summary>Gets the function that returns a node's host.</summary>
+    /// <summary>Gets the function that maps a node index to its host name or IP address.</summary>
     public Func<int, string> GetHost { get; init; } = _ => "127.0.0.1";
 
-    /// <summary>Gets the time between two rounds in which all clients send a pipeline, or 0 to send without pauses.</summary>
+    /// <summary>Gets the interval at which each client sends a pipeline, in milliseconds, or 0 to send continuously.</summary>
     public int RoundMs { get; init; }
 
     /// <summary>Runs a scenario, reads all keys, and fails the test unless the history is valid.</summary>
