@@ -69,7 +69,7 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
     /// <summary>The current value of <see cref="NodeSettings.DeclaredClusterId"/>, which can be reloaded.</summary>
     public ulong DeclaredClusterId;
 
-    /// <summary>The minimum size limits across all members, or null until the membership actor has set them.</summary>
+    /// <summary>The strictest size limits of any member, or null until the membership actor has set them.</summary>
     public volatile SizeLimits? Limits;
 
     /// <summary>True until the node has completed its warm-up requests.</summary>

@@ -127,7 +127,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     {
         if (scan.IsRunning)
             return;
-        if (scan == _frequentScan && (IsShortOfSpace || SpacePolicy.DelaysCaches(node.Space)))
+        if (scan == _frequentScan && (IsShortOfSpace || SpacePolicy.MustCollectPages(node.Space)))
             Start(_fullScan);
         if (_backupShard is { } shard)
             CheckBackup(shard);

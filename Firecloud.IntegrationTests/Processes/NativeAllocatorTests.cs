@@ -15,7 +15,7 @@ public sealed class NativeAllocatorTests : IDisposable
 
     // The stale socket can belong to another user, so an attempt to delete it can fail.
     [Fact]
-    public async Task Node_replaces_its_own_diagnostics_socket_and_leaves_that_of_an_earlier_process_with_its_id()
+    public async Task Node_replaces_its_diagnostics_socket_but_keeps_one_left_by_an_earlier_process_with_the_same_PID()
     {
         var script = """touch "$TMPDIR/dotnet-diagnostic-$$-1-socket"; exec dotnet "$@" """;
         var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";

@@ -28,7 +28,8 @@ internal sealed class CacheAdmission(CacheKeys caches)
     private long _tagBytes;
 
     /// <summary>
-    /// Gets the free cache space available on a quorum, in bytes, or null if no quorum depends on a member that is low on space.
+    /// Gets the number of bytes of cache data that a quorum can still store, or null if the members with ample space form a
+    /// quorum.
     /// </summary>
     public long? FreeBytes { get; private set; }
 

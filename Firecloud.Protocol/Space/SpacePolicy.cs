@@ -148,7 +148,7 @@ internal static class SpacePolicy
         && GetGarbagePageBytes(report) >= Math.Min(MinCancellationBytes, report.SizeBytes / 20);
 
     /// <summary>Returns true if garbage pages occupy so much cache space that they must be collected immediately.</summary>
-    public static bool DelaysCaches(SpaceReport report) =>
+    public static bool MustCollectPages(SpaceReport report) =>
         report.CacheMarginBytes > 0 && GetGarbagePageBytes(report) > GetCacheFreeBytes(report) / 8;
 
     private static long GetGarbagePageBytes(SpaceReport report) =>

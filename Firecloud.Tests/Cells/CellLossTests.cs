@@ -123,7 +123,7 @@ public sealed class CellLossTests
     }
 
     [Fact, Trait("Category", "Extended")]
-    public async Task Doctor_detects_that_a_wiped_cell_bootstrapped_a_second_cluster_without_querying_other_cells()
+    public async Task Doctor_needs_only_the_local_cell_to_detect_a_second_cluster_created_after_a_wipe()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [1], spares: 7);
         await cluster.AddCellAsync(1);

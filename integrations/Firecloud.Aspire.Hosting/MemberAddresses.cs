@@ -31,7 +31,7 @@ internal static class MemberAddresses
         return savedCount == count
             ? saved
             : throw new DistributedApplicationException(
-                $"{directory} was created with nodes: {savedCount}, and cannot be used with nodes: {count}. "
+                $"The data directory {directory} belongs to a {savedCount}-node cluster, but 'nodes' is {count}. "
                     + "Use another directory, or delete this one to discard its data."
             );
     }

@@ -28,8 +28,8 @@ internal static class SnapshotRead
     }
 
     /// <summary>
-    /// Returns true if the snapshot read was declined or rejected, so that the caller must fall back to ordinary reads. The
-    /// fallback also reveals which key caused an error.
+    /// Returns true if the owner could not serve the snapshot read, or if one of its keys caused an error. The caller must then
+    /// use ordinary reads, which also identify the failing key.
     /// </summary>
     public static bool IsDeclined(in OperationResult result) =>
         result is { Kind: ResultKind.Done, Records: null } or { Reason: RefusalCode.BadRequest or RefusalCode.PermissionDenied };

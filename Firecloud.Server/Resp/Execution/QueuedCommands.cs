@@ -8,9 +8,11 @@ internal sealed class QueuedCommands(IClientContext client)
 {
     private const string NotAllowed = "ERR Command not allowed inside a transaction.";
 
-    // The estimated memory that EXEC needs per key, in bytes. A script's keys cost less, because no request is created for them.
-    private const int ScriptKeyBytes = 128;
+    // The estimated memory that EXEC needs for each key of an ordinary command, in bytes.
     private const int RequestBytes = 384;
+
+    // The estimated memory that EXEC needs for each key of a script, in bytes. No request is created for such a key.
+    private const int ScriptKeyBytes = 128;
 
     // A placeholder definition that is passed to the audit log when a command is queued. The placeholder has no write or admin
     // flag, so the command is not audited until EXEC runs it.

@@ -10,8 +10,8 @@ namespace Firecloud.Server.Resp.Scripts;
 /// <param name="Name">The name within that table.</param>
 /// <param name="Body">Reads the arguments from the stack, pushes the results and returns their number.</param>
 /// <param name="IsRestartable">
-/// True if the function has no side effects, so that it can restart as a <see cref="LongCall"/>. Any other function must take
-/// time proportional to the memory that it uses.
+/// True if the function has no side effects, so that a slow call can be abandoned and repeated as a <see cref="LongCall"/>.
+/// Other functions cannot be interrupted, so they must run in linear time.
 /// </param>
 internal sealed record LuaFunction(string Library, string Name, Func<LuaStack, int> Body, bool IsRestartable = false);
 

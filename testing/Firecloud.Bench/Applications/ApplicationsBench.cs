@@ -117,7 +117,7 @@ internal static class ApplicationsBench
     {
         var tables = $"{report.ToTable().ToMarkdown()}\n{CreateCostTable(report).ToMarkdown()}";
         PageSection.OfResults("applications").Write($"{tables}\n{report.Conditions}\n");
-        var summary = new Table("Per second", "Firecloud with passwords and TLS", "Compared with", "Value");
+        var summary = new Table("Per second", "Firecloud with passwords and TLS", "Other system", "Its rate");
         foreach (var (_, measured, reference) in report.Rows)
         {
             var other = reference!.Metric.Contender.Title;

@@ -55,7 +55,7 @@ internal static class ResultsBench
         }
         return $"{table.ToMarkdown()}\nMedians for {Puts.Clients} clients and {Puts.Bytes}-byte values on disk. "
             + "The CPU time covers all servers.\n"
-            + $"RESP is the Redis protocol, and the owner node is the master. Only Firecloud uses secrets and passwords, and redis-benchmark measures TLS.\n{report.Conditions}\n";
+            + $"RESP is the Redis protocol, and the owner node is the master. Only Firecloud authenticates its clients. The TLS row uses redis-benchmark.\n{report.Conditions}\n";
     }
 
     private static void Publish(Report report)

@@ -60,7 +60,7 @@ internal sealed class CellReport
     /// <param name="trial">The trial.</param>
     /// <param name="clients">The clients, ordered by client index.</param>
     /// <param name="samples">The samples of all clients, ordered by completion time.</param>
-    /// <param name="syncs">The syncs of the disk probe.</param>
+    /// <param name="syncs">The start and end times of the syncs that measure the latency of the disk.</param>
     public void Add(Trial trial, IReadOnlyList<CellClient> clients, IReadOnlyList<Sample> samples, IReadOnlyList<Interval> syncs)
     {
         var (from, to) = trial.Time;
