@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 
 usage() {
     cat <<'TEXT'
-usage: scripts/lab.sh [all|short|health|NAME …] [--peer etcd] [--profile NAME] [--members 3|4] [--seconds N] [--seed N]
+usage: scripts/lab.sh [all|mission|health|NAME …] [--peer etcd] [--profile NAME] [--members 3|4] [--seconds N] [--seed N]
                       [--settings FILE] [--out FOLDER]
        scripts/lab.sh cells [NAME …] [--seed N] [--settings FILE] [--out FOLDER]    inject faults while shards move between cells
        scripts/lab.sh endurance [--minutes N] [--seed N] [--keys N] [--rate N] [--cells 1|2] [--profile NAME]
@@ -47,6 +47,7 @@ source scripts/common.sh
 ensure_build # Use the same precompiled build as launch.sh, because JIT compilation would slow down starting nodes.
 export FIRECLOUD_DLL="$dll"
 build=$(dotnet build testing/Firecloud.Lab -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
+stop_compiler_server
 echo "commit $(git rev-parse --short HEAD 2>/dev/null || echo unknown), $(uname -sm)"
 # Many nodes share one machine and restart often. These settings reduce the CPU time that the .NET runtime itself uses.
 if [[ "${1:-}" == cells ]]; then

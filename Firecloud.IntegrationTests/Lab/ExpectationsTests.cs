@@ -218,9 +218,9 @@ public class ExpectationsTests
         Assert.Single((result with { CheckerVerdict = "Undecided" }).Failures);
         Assert.Single((result with { Problems = ["node a did not come back"] }).Failures);
         Assert.Contains("| x        | Mabc ", LabTables.FormatRun([result]), StringComparison.Ordinal);
-        Assert.EndsWith("| 1 ms  | –            |", LabTables.FormatRun([result]).TrimEnd(), StringComparison.Ordinal);
+        Assert.EndsWith("| 1 ms  | –            | ok     |", LabTables.FormatRun([result]).TrimEnd(), StringComparison.Ordinal);
         Assert.EndsWith(
-            "| 1 ms  | 246 ms       |",
+            "| 1 ms  | 246 ms       | ok     |",
             LabTables.FormatRun([result with { SlowestSyncMs = 245.7 }]).TrimEnd(),
             StringComparison.Ordinal
         );

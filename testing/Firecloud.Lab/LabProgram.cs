@@ -24,7 +24,18 @@ internal static class LabProgram
     private const int ExitUnsupported = 4;
     private const int ExitInterrupted = 130;
 
-    private static readonly string[] ShortSuite = ["chain-end", "kill-master", "split"];
+    // The scenarios of the core availability guarantees, which MissionTests checks in one process.
+    private static readonly string[] MissionSuite =
+    [
+        "chain-end",
+        "chain-inside",
+        "kill-master",
+        "kill-others",
+        "kill-two",
+        "master-alone",
+        "no-quorum",
+        "split",
+    ];
     private static readonly JsonSerializerOptions Json = new() { WriteIndented = true };
 
     /// <summary>Parses the arguments and runs the selected scenarios or the compare command.</summary>
@@ -121,7 +132,7 @@ internal static class LabProgram
     {
         var names =
             arguments.Names is ["all"] ? [.. all.Select(s => s.Name)]
-            : arguments.Names is ["short"] ? ShortSuite
+            : arguments.Names is ["mission"] ? MissionSuite
             : arguments.Names is ["health"] ? [.. all.Where(s => s.Diagnosis is not null).Select(s => s.Name)]
             : arguments.Names;
         var chosen = new List<Scenario>();
@@ -168,10 +179,6 @@ internal static class LabProgram
                 stop
             );
             var gap = result.Worst(c => Math.Max(c.FaultGapMs ?? 0, c.HealedGapMs ?? 0));
-            var verdict =
-                result.Failures.Count > 0 ? "FAILED"
-                : result.MissedTargets.Count > 0 ? "missed a target"
-                : "ok";
             var locked = result.LockAcquisitions > 0 ? $", {result.LockAcquisitions} lock acquisitions" : "";
             var watched =
                 result.WatchEvents > 0
@@ -182,7 +189,7 @@ internal static class LabProgram
             Console.WriteLine(
                 string.Create(
                     CultureInfo.InvariantCulture,
-                    $"{scenario.Name, -24} {verdict}; longest gap {gap?.Ms:0} ms ({gap?.Client}), {result.Operations} operations{locked}{watched}{bank}{health}"
+                    $"{scenario.Name, -24} {result.Verdict}; longest gap {gap?.Ms:0} ms ({gap?.Client}), {result.Operations} operations{locked}{watched}{bank}{health}"
                 )
             );
         }
@@ -201,7 +208,11 @@ internal static class LabProgram
     {
         try
         {
-            return await runner.RunAsync(scenario, seed, stop);
+            // The name determines the files of an attempt, so a repetition keeps those of the spoiled attempts.
+            var result = await ScenarioRepeater.RunAsync(attempt =>
+                runner.RunAsync(attempt == 1 ? scenario : scenario with { Name = $"{scenario.Name}.{attempt}" }, seed, stop)
+            );
+            return result with { Scenario = scenario.Name };
         }
         catch (Exception e)
             when (e is InvalidOperationException or TimeoutException or IOException or RpcException or SetupException)
@@ -218,22 +229,19 @@ internal static class LabProgram
             Console.WriteLine(line);
         foreach (var result in results)
         {
+            foreach (var attempt in result.SpoiledAttempts)
+                Console.WriteLine($"spoiled {result.Scenario}: {attempt}");
             foreach (var failure in result.Failures)
                 Console.WriteLine($"FAILED {result.Scenario}: {failure}");
             foreach (var missed in result.MissedTargets)
-                Console.WriteLine($"missed {result.Scenario}: {missed}{DescribeSlowestSync(result)}");
+                Console.WriteLine($"missed {result.Scenario}: {missed}; {result.DescribeStalls()}");
         }
+        var verdicts = results.Select(r => r.Verdict).Concat(setupFailures.Select(_ => "could not be run"));
+        Console.WriteLine(string.Join(", ", verdicts.CountBy(verdict => verdict).Select(each => $"{each.Value} {each.Key}")));
         if (setupFailures.Count > 0 || results.Any(r => r.Failures.Count > 0))
             return ExitFailed;
         return results.Any(r => r.MissedTargets.Count > 0) ? ExitTargetMissed : 0;
     }
-
-    // Describes the slowest disk sync of a run. The text is added to reports of missed availability targets, because a slow sync
-    // can stall clients for its whole duration.
-    private static string DescribeSlowestSync(ScenarioResult result) =>
-        result.SlowestSyncMs is { } sync
-            ? string.Create(CultureInfo.InvariantCulture, $"; the slowest disk sync took {sync:0} ms")
-            : "";
 
     private static int Compare(string[] directories)
     {

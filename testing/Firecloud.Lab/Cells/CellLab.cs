@@ -3,6 +3,7 @@ using Firecloud.Lab.Bank;
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Faults;
 using Firecloud.Lab.Network;
+using Firecloud.Lab.Runs;
 using Firecloud.Lab.Stores;
 using Firecloud.TestSupport.Checker;
 using Firecloud.TestSupport.Clusters;
@@ -154,7 +155,7 @@ internal sealed class CellLab
         bank.Start(seed);
         await Task.Delay(WarmUp, cells.Stop);
         load.MarkScenarioStart();
-        using var disk = new DiskProbe(network.Slot.WorkDirectory, () => load.NowUs);
+        using var machine = new StallRecorder(network.Slot.WorkDirectory, () => load.NowUs);
         var lab = new CellLab(network, cells, load, clients.Length, logPrefix) { Redis = new(network, seed, OperationTimeout) };
         try
         {
@@ -165,7 +166,7 @@ internal sealed class CellLab
             await load.StopAsync();
             var samples = load.Samples;
             foreach (var trial in lab._trials)
-                report.Add(trial, clients, samples, disk.Syncs);
+                report.Add(trial, clients, samples, machine.Syncs);
             await File.WriteAllLinesAsync(
                 $"{logPrefix}.slow.txt",
                 samples
@@ -197,7 +198,7 @@ internal sealed class CellLab
         report.Failures.AddRange(failures.Select(failure => $"{scenario.Name}: {failure}"));
         Console.WriteLine(
             $"{scenario.Name}: {(failures.Length > 0 ? "FAILED" : "correct")}; seed {seed}, {load.History.Count} operations, "
-                + $"{ledger.Count} keys written once, {acquisitions} lock acquisitions, {bankCheck.Summary}, stall {load.StallMs:0} ms"
+                + $"{ledger.Count} keys written once, {acquisitions} lock acquisitions, {bankCheck.Summary}, stall {machine.StallMs:0} ms"
         );
 
         RespLabClient Connect(int node) => new(network.Address(node), FirecloudStore.RespPort);

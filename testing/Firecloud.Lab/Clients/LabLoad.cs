@@ -27,7 +27,6 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
     // The start time of each client's most recent successful operation.
     private readonly long[] _lastSuccessStartUs = [.. Enumerable.Repeat(long.MinValue, clients.Count)];
     private long _scenarioStartUs;
-    private long _stallUs;
     private Task? _running;
 
     /// <summary>Gets the time between the starts of two operations of a client.</summary>
@@ -38,12 +37,6 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
 
     /// <summary>Gets the time since the start of the scenario, in microseconds.</summary>
     public long NowUs => RawUs - Volatile.Read(ref _scenarioStartUs);
-
-    /// <summary>
-    /// Gets the longest delay of a timer in this process since the scenario started, in milliseconds. A high value means that the
-    /// test machine itself stalled.
-    /// </summary>
-    public double StallMs => Interlocked.Read(ref _stallUs) / 1000.0;
 
     public IReadOnlyList<Operation> History => _recorder.ToHistory();
 
@@ -58,20 +51,13 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
     private long RawUs => (long)((Stopwatch.GetTimestamp() - _start) * 1e6 / Stopwatch.Frequency);
 
     public void Start() =>
-        _running = Task.WhenAll([
-            .. clients.Select((c, i) => Task.Run(() => RunAsync(i, c, new Random(seed + i)))),
-            Task.Run(MeasureStallsAsync),
-        ]);
+        _running = Task.WhenAll(clients.Select((c, i) => Task.Run(() => RunAsync(i, c, new Random(seed + i)))));
 
     /// <summary>
     /// Marks the current time as the start of the scenario (time 0). Operations that ran before this call get negative
     /// timestamps.
     /// </summary>
-    public void MarkScenarioStart()
-    {
-        Interlocked.Exchange(ref _stallUs, 0);
-        Volatile.Write(ref _scenarioStartUs, RawUs);
-    }
+    public void MarkScenarioStart() => Volatile.Write(ref _scenarioStartUs, RawUs);
 
     /// <summary>
     /// Returns true if the client has successfully completed an operation that started at or after <paramref name="sinceUs"/>, in
@@ -158,17 +144,5 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
             knownVersions[operation.Key] = result.Version;
         else if (operation.Kind == OperationKind.CompareAndSetByVersion)
             knownVersions.Remove(operation.Key);
-    }
-
-    private async Task MeasureStallsAsync()
-    {
-        while (!_stop.IsCancellationRequested)
-        {
-            var before = RawUs;
-            await Task.Delay(OperationInterval);
-            var delayUs = RawUs - before - (long)OperationInterval.TotalMicroseconds;
-            if (delayUs > Interlocked.Read(ref _stallUs))
-                Interlocked.Exchange(ref _stallUs, delayUs);
-        }
     }
 }

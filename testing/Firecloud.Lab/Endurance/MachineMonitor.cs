@@ -1,3 +1,5 @@
+using Firecloud.Lab.Stores;
+
 namespace Firecloud.Lab.Endurance;
 
 /// <summary>Records the stalls and the saturation of the machine that all nodes share, until it is disposed.</summary>
@@ -6,8 +8,6 @@ internal sealed class MachineMonitor : IAsyncDisposable
     public const string ProcessorStall = "processor stall";
     public const string Saturation = "saturated processors";
     public const string DiskStall = "disk stall";
-
-    private static readonly TimeSpan MinStall = TimeSpan.FromMilliseconds(50);
 
     private readonly SecureCluster _cluster;
     private readonly RunLog _log;
@@ -31,46 +31,22 @@ internal sealed class MachineMonitor : IAsyncDisposable
 
     private async Task RunAsync()
     {
-        var path = Path.Combine(_cluster.Network.Slot.WorkDirectory, "probe");
-        using var file = File.OpenHandle(path, FileMode.Create, FileAccess.Write);
-        await Task.WhenAll(
-            MeasureLoadAsync(),
-            ProbeAsync(ProcessorStall, pauseMs: 0, () => _stop.Token.WaitHandle.WaitOne(20)),
-            ProbeAsync(DiskStall, pauseMs: 20, () =>
-            {
-                RandomAccess.Write(file, "probe"u8, 0);
-                RandomAccess.FlushToDisk(file);
-            })
+        using var probe = new MachineProbe(
+            _cluster.Network.Slot.WorkDirectory,
+            duration => DetectStall(ProcessorStall, duration),
+            duration => DetectStall(DiskStall, duration)
         );
-    }
-
-    // A probe has its own thread, so that it measures the machine and not the thread pool.
-    private Task ProbeAsync(string name, int pauseMs, Action probe) =>
-        Task.Factory.StartNew(
-            () =>
-            {
-                while (!_stop.Token.WaitHandle.WaitOne(pauseMs))
-                {
-                    var (from, collections) = (DateTime.UtcNow, GC.GetTotalPauseDuration());
-                    probe();
-                    var stall = DateTime.UtcNow - from - (GC.GetTotalPauseDuration() - collections);
-                    if (stall > MinStall)
-                        _log.Add(
-                            new RunEvent(from, DateTime.UtcNow, EventKind.Condition, name, $"{stall.TotalMilliseconds:0} ms")
-                        );
-                }
-            },
-            CancellationToken.None,
-            TaskCreationOptions.LongRunning,
-            TaskScheduler.Default
-        );
-
-    private async Task MeasureLoadAsync()
-    {
         using var timer = new PeriodicTimer(TimeSpan.FromSeconds(1));
         await using var registration = _stop.Token.Register(timer.Dispose);
         while (await timer.WaitForNextTickAsync(CancellationToken.None))
             DetectSaturation();
+    }
+
+    private void DetectStall(string name, TimeSpan duration)
+    {
+        var now = DateTime.UtcNow;
+        if (duration > MachineProbe.MinStall)
+            _log.Add(new RunEvent(now - duration, now, EventKind.Condition, name, $"{duration.TotalMilliseconds:0} ms"));
     }
 
     // Records whether the nodes and clients have saturated the CPU since the last call.

@@ -35,4 +35,18 @@ internal readonly record struct Interval(long FromUs, long ToUs)
     public Interval Intersect(Interval other) => new(Math.Max(FromUs, other.FromUs), Math.Min(ToUs, other.ToUs));
 
     public bool Contains(Interval other) => other.FromUs >= FromUs && other.ToUs <= ToUs;
+
+    /// <summary>Returns the length of the part that none of the other intervals covers. These may overlap each other.</summary>
+    public long LengthWithout(IEnumerable<Interval> others)
+    {
+        var (length, rest) = (Length, this);
+        foreach (var other in others.OrderBy(other => other.FromUs))
+        {
+            if (rest.Intersect(other) is not { Length: > 0 } covered)
+                continue;
+            length -= covered.Length;
+            rest = rest with { FromUs = covered.ToUs };
+        }
+        return length;
+    }
 }

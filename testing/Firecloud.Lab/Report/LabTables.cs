@@ -27,6 +27,7 @@ internal static class LabTables
                     "linearizable",
                     "stall",
                     "slowest sync",
+                    "result",
                 ],
         };
         foreach (var r in results)
@@ -52,6 +53,7 @@ internal static class LabTables
                 : "undecided",
                 Ms(r.StallMs),
                 r.SlowestSyncMs is { } sync ? Ms(sync) : "–",
+                r.Verdict,
             ]);
         }
         return FormatTable(lines);

@@ -72,12 +72,14 @@ internal static class GapAnalyzer
     /// <param name="samples">The samples of all clients, ordered by completion time.</param>
     /// <param name="expectations">The intervals in which each client's operations are expected to succeed.</param>
     /// <param name="endUs">The time at which the load ended, in microseconds.</param>
+    /// <param name="stalls">The intervals that do not count toward the gaps, the recovery time and the slowest rejection.</param>
     public static ClientResult Analyze(
         int client,
         int members,
         IEnumerable<Sample> samples,
         ExpectedAvailability expectations,
-        long endUs
+        long endUs,
+        params IReadOnlyList<Interval> stalls
     )
     {
         var clientSamples = samples.Where(s => s.Client == client).ToList();
@@ -94,8 +96,6 @@ internal static class GapAnalyzer
             // Operations before time 0 belong to the warm-up and are ignored.
             var followsOutage = span.FromUs > 0;
             var times = done.Where(t => t >= Math.Max(0, span.FromUs) && t <= span.ToUs).ToList();
-            if (followsOutage)
-                recovery = MaxMs(recovery, (times.Count > 0 ? times[0] : span.ToUs) - span.FromUs);
             // After an expected outage, start measuring unavailability at the client's first successful operation. The time until
             // then is reported separately as recovery time.
             var first = followsOutage
@@ -103,13 +103,15 @@ internal static class GapAnalyzer
                     ? times[0]
                     : span.ToUs
                 : 0;
+            if (followsOutage)
+                recovery = MaxMs(recovery, (span with { ToUs = first }).LengthWithout(stalls));
             settled.Add(followsOutage ? span with { FromUs = first } : span);
             foreach (var gap in Between(times, first, span.ToUs))
             {
                 if (faultPeriod.Intersect(span).Length > 0)
-                    fault = MaxMs(fault, gap.Intersect(faultPeriod).Length);
+                    fault = MaxMs(fault, gap.Intersect(faultPeriod).LengthWithout(stalls));
                 if (healedPeriod.Intersect(span).Length > 0)
-                    after = MaxMs(after, gap.Intersect(healedPeriod).Length);
+                    after = MaxMs(after, gap.Intersect(healedPeriod).LengthWithout(stalls));
             }
         }
         var failed = clientSamples.Where(s => !s.IsDone).ToList();
@@ -120,7 +122,7 @@ internal static class GapAnalyzer
             FaultGapMs = fault,
             HealedGapMs = after,
             RecoveryMs = recovery,
-            SlowestRejectionMs = SlowestRejection(client, members, clientSamples, expectations, endUs),
+            SlowestRejectionMs = SlowestRejection(client, members, clientSamples, expectations, endUs, stalls),
             LongestGapMs = Between([.. done.Where(t => t >= 0)], 0, endUs).Max(g => g.Length) / 1000.0,
             Errors = CountByError(failed),
             Unexpected = CountByError(failed.Where(s => settled.Any(e => e.Contains(new Interval(s.CallUs, s.ReturnUs))))),
@@ -146,7 +148,8 @@ internal static class GapAnalyzer
         int members,
         List<Sample> clientSamples,
         ExpectedAvailability expectations,
-        long endUs
+        long endUs,
+        IReadOnlyList<Interval> stalls
     )
     {
         if (client >= members)
@@ -168,7 +171,7 @@ internal static class GapAnalyzer
                     .Select(s => new Interval(s.CallUs, s.ReturnUs).Intersect(span))
                     .Where(w => w.Length > 0)
             )
-                slowest = MaxMs(slowest, wait.Length);
+                slowest = MaxMs(slowest, wait.LengthWithout(stalls));
         }
         return slowest;
     }

@@ -37,6 +37,13 @@ internal sealed record ScenarioResult
 
     public required IReadOnlyList<ClientResult> Clients { get; init; }
 
+    /// <summary>Gets the results of the clients if the time in which the machine stalled is not counted.</summary>
+    [JsonIgnore]
+    public IReadOnlyList<ClientResult>? ClientsWithoutStalls { get; init; }
+
+    /// <summary>Gets a description of each attempt that was spoiled, including this one.</summary>
+    public IReadOnlyList<string> SpoiledAttempts { get; init; } = [];
+
     /// <summary>Gets the number of operations in the history, including the warm-up.</summary>
     public required int Operations { get; init; }
 
@@ -45,7 +52,7 @@ internal sealed record ScenarioResult
 
     public string? CheckerDetails { get; init; }
 
-    /// <summary>Gets the longest stall of the test process in milliseconds, measured by how late a timer fired.</summary>
+    /// <summary>Gets the longest stall of a core in milliseconds, measured by how late a sleeping thread woke up.</summary>
     public required double StallMs { get; init; }
 
     /// <summary>
@@ -120,6 +127,27 @@ internal sealed record ScenarioResult
             }
         }
     }
+
+    /// <summary>
+    /// Gets a value indicating whether the run missed a target, and would have met all targets without the stalls of the machine.
+    /// Stalls explain neither a failure nor a client error.
+    /// </summary>
+    [JsonIgnore]
+    public bool IsSpoiled =>
+        Failures is []
+        && MissedTargets is not []
+        && (this with { Clients = ClientsWithoutStalls ?? Clients }).MissedTargets is [];
+
+    [JsonIgnore]
+    public string Verdict =>
+        Failures.Count > 0 ? "FAILED"
+        : IsSpoiled ? "spoiled in every attempt"
+        : MissedTargets.Count > 0 ? "missed a target"
+        : SpoiledAttempts.Count > 0 ? "ok when repeated"
+        : "ok";
+
+    public string DescribeStalls() =>
+        FormattableString.Invariant($"the longest stall took {StallMs:0} ms and the slowest disk sync {SlowestSyncMs:0} ms");
 
     /// <summary>Returns the highest value of a metric over all clients, and the name of that client.</summary>
     public (double Ms, string Client)? Worst(Func<ClientResult, double?> selector) =>

@@ -92,7 +92,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             bank?.Start(seed);
             health?.Start(() => load.NowUs);
             var earlierResets = CountInLogs(nodes, SessionReset);
-            using var disk = new DiskProbe(network.Slot.WorkDirectory, () => load.NowUs);
+            using var machine = new StallRecorder(network.Slot.WorkDirectory, () => load.NowUs);
             var appliedFaults = await ApplyFaultsAsync(scenario, load, nodes, network, memberOfNode, stop);
             var endUs = load.NowUs;
             var exitedMembers = nodes.GetExitedMembers(_ => true);
@@ -101,7 +101,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             var (acquisitions, lockViolations) = locks is null ? (0, []) : await locks.StopAsync();
             var (watchEvents, gaps, watchViolations) = watchers is null ? (0, 0, []) : await watchers.StopAsync();
             var votes = memberOfNode.Select(p => store.Votes[p]).ToList();
-            var result = Evaluate(scenario, seed, load, disk.Syncs, votes, appliedFaults, endUs, exitedMembers, memberOfNode);
+            var result = Evaluate(scenario, seed, load, machine, votes, appliedFaults, endUs, exitedMembers, memberOfNode);
             var resets = CountInLogs(nodes, SessionReset) - earlierResets;
             var isOnlyStarved = scenario.Steps.Count > 0 && scenario.Steps.All(s => IsStarvation(s.Fault));
             string[] resetProblems = isOnlyStarved && resets > 0 ? [$"the starved nodes reset {resets} sessions"] : [];
@@ -219,7 +219,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
         Scenario scenario,
         int seed,
         LabLoad load,
-        IReadOnlyList<Interval> syncs,
+        StallRecorder machine,
         List<int> votes,
         List<AppliedFault> appliedFaults,
         long endUs,
@@ -235,16 +235,13 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             samples.Count > 0 ? Math.Min(0, samples[0].CallUs) : 0,
             endUs
         );
-        var results = Enumerable
-            .Range(0, members + 1)
-            .Select(c => GapAnalyzer.Analyze(c, members, samples, expectations, endUs))
-            .ToList();
+        var syncs = machine.Syncs;
         var history = load.History;
         var check = LinearizabilityChecker.Check(history);
         if (!check.IsOk && outputDirectory is not null)
             File.WriteAllLines(Path.Combine(outputDirectory, $"{scenario.Name}.history.txt"), history.Select(o => o.ToString()));
         if (outputDirectory is not null)
-            File.WriteAllLines(Path.Combine(outputDirectory, $"{scenario.Name}.slow.txt"), DescribeSlowEvents(samples, syncs));
+            File.WriteAllLines(Path.Combine(outputDirectory, $"{scenario.Name}.slow.txt"), DescribeSlowEvents(samples, machine));
         var last = expectations.FaultStates[^1].Now;
         var problems = Enumerable
             .Range(0, members)
@@ -266,21 +263,29 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             TargetMs = scenario.TargetMs,
             RecoveryTargetMs = scenario.RecoveryTargetMs,
             AlwaysServed = expectations.AlwaysServed(members, endUs),
-            Clients = results,
+            Clients = Analyze([]),
+            ClientsWithoutStalls = Analyze([.. machine.ProcessorStalls, .. machine.SlowSyncs]),
             Operations = history.Count,
             CheckerVerdict = check.Verdict.ToString(),
             CheckerDetails = check.IsOk ? null : check.ToString(),
-            StallMs = load.StallMs,
+            StallMs = machine.StallMs,
             SlowestSyncMs = syncs.Count > 0 ? syncs.Max(s => s.Length) / 1000.0 : null,
             StartupMs = expectations.StartupTimesUs.Count > 0 ? expectations.StartupTimesUs.Max() / 1000.0 : null,
             Problems = problems,
             Timeline = new Timeline(appliedFaults, samples, expectations, endUs),
         };
+
+        List<ClientResult> Analyze(IReadOnlyList<Interval> stalls) =>
+            [
+                .. Enumerable
+                    .Range(0, members + 1)
+                    .Select(c => GapAnalyzer.Analyze(c, members, samples, expectations, endUs, stalls)),
+            ];
     }
 
-    // Lists the operations that were slow or had an unknown outcome. Slow disk syncs are listed too, so that delays can be
-    // attributed to the disk.
-    private IEnumerable<string> DescribeSlowEvents(IReadOnlyList<Sample> samples, IReadOnlyList<Interval> syncs) =>
+    // Lists the operations that were slow or had an unknown outcome. Stalls and slow disk syncs are listed too, so that delays
+    // can be attributed to the machine.
+    private IEnumerable<string> DescribeSlowEvents(IReadOnlyList<Sample> samples, StallRecorder machine) =>
         samples
             .Where(s => s.ReturnUs >= 0 && (s.IsUnknown || s.ReturnUs - s.CallUs > SlowOperationMs * 1000))
             .Select(s =>
@@ -289,7 +294,8 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                     Text: $"client {GapAnalyzer.NameOf(s.Client, members), -3} {s.Error ?? "done"}: {s.Text}"
                 )
             )
-            .Concat(syncs.Where(s => s.Length > SlowOperationMs / 3 * 1000).Select(s => (Of: s, Text: "slow disk sync")))
+            .Concat(machine.SlowSyncs.Select(s => (Of: s, Text: "slow disk sync")))
+            .Concat(machine.ProcessorStalls.Select(s => (Of: s, Text: "processor stall")))
             .OrderBy(each => each.Of.FromUs)
             .Select(each =>
                 string.Create(
