@@ -98,6 +98,7 @@ npm npm
 systemd-analyze systemd
 chromium chromium
 gcc gcc
+git git
 make make
 ip iproute2
 iptables-restore iptables
