@@ -263,6 +263,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         var self = Self;
         var node = _node;
         var startTimestamp = Stopwatch.GetTimestamp();
+        var earlierGcPauses = GC.GetTotalPauseDuration();
         _lastSyncMs = NowMs;
         node.Syncs.OnStarted(_lastSyncMs);
         // Send the waiting responses directly from the sync thread, which saves one thread switch on every write.
@@ -275,8 +276,10 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                     if (syncTask.IsCompletedSuccessfully)
                         messages.ForEach(Send);
                     NodeTelemetry.RecordSync(elapsed);
+                    // Exclude garbage collection pauses, so that they are not reported as a slow disk.
+                    var diskTime = elapsed - (GC.GetTotalPauseDuration() - earlierGcPauses);
                     self.Tell(
-                        new SyncCompleted(store, (long)elapsed.TotalMilliseconds, syncTask.Exception?.GetBaseException()),
+                        new SyncCompleted(store, (long)diskTime.TotalMilliseconds, syncTask.Exception?.GetBaseException()),
                         ActorRefs.NoSender
                     );
                 },
