@@ -1,4 +1,5 @@
 // Tests malicious Lua scripts and inputs that try to evade a limit, delay other users or leak memory.
+using System.Buffers;
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
@@ -7,6 +8,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Scripts;
+using MessagePack;
 using Xunit;
 using static Firecloud.Tests.Resp.ScriptServerFixture;
 
@@ -27,6 +29,31 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
         var key = NewKey();
         Assert.Matches("max-memory.* Nothing was written", await client.EvalAsync(Setup + call, key));
         Assert.Equal("nil", await client.ExecuteAsync("GET", key));
+    }
+
+    [Fact]
+    public void Script_stays_within_its_memory_limit_while_it_unpacks_a_map_with_integer_keys()
+    {
+        const int Count = 300_000;
+        var map = new ArrayBufferWriter<byte>();
+        var writer = new MessagePackWriter(map);
+        writer.WriteMapHeader(Count);
+        for (var key = 1; key <= Count; key++)
+        {
+            writer.Write(key);
+            writer.Write(true);
+        }
+        writer.Flush();
+        using var interpreter = new LuaInterpreter(Settings with { MaxInstructions = int.MaxValue });
+        interpreter.Start(Script.Parse("cmsgpack.unpack(ARGV[1])"u8.ToArray()), [], [map.WrittenSpan.ToArray()], protocol: 2);
+
+        var error = Assert.Throws<ScriptStoppedException>(() =>
+        {
+            while (interpreter.Resume(Stopwatch.GetTimestamp()) != LuaStep.Done) { }
+        });
+
+        Assert.Contains("max-memory", error.Message, StringComparison.Ordinal);
+        Assert.InRange(interpreter.MemoryBytes - interpreter.Buffer.Capacity, 0, Settings.MaxMemoryBytes);
     }
 
     [Fact]

@@ -165,10 +165,16 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     /// <summary>Pops a value, and stores it at the given integer key in the table at the given stack index.</summary>
     public void SetItem(int table, long index)
     {
-        // Check the memory limit first if the table's array part may be full, because Lua will then double its size.
-        if (index > byte.MaxValue && BitOperations.IsPow2(index - 1))
-            Reserve(Math.Min((index - 1) * ValueBytes, memory.Bytes));
+        ReserveEntry(index - 1);
         lua_rawseti(thread, table, index);
+    }
+
+    /// <summary>Checks the memory limit before an integer key is added to a table with the given number of entries.</summary>
+    public void ReserveEntry(long count)
+    {
+        // Lua doubles the size of the table's array part when it is full.
+        if (count > byte.MaxValue && BitOperations.IsPow2(count))
+            Reserve(Math.Min(count * ValueBytes, memory.Bytes));
     }
 
     /// <summary>Pops a key and a value, and stores them in the table that is directly below them on the Lua stack.</summary>

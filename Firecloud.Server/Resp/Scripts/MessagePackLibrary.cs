@@ -159,6 +159,7 @@ internal static class MessagePackLibrary
                 {
                     PushValue(lua, ref reader, depth + 1);
                     PushValue(lua, ref reader, depth + 1);
+                    lua.ReserveEntry(i);
                     lua.SetField();
                 }
                 break;
