@@ -14,6 +14,8 @@ internal static class TcpProgress
     private const int TcpCorkOption = 3;
     private const int TcpInfoOption = 11;
     private const int TcpUserTimeoutOption = 18;
+    private const int StateOffset = 0;
+    private const int EstablishedState = 1;
     private const int UnackedOffset = 24;
     private const int BytesAckedOffset = 120;
     private const int NotSentBytesOffset = 144;
@@ -27,6 +29,9 @@ internal static class TcpProgress
     /// <summary>Returns true if the kernel holds output that the peer has not acknowledged. Only Linux reports this.</summary>
     public static bool HasUnacknowledgedOutput(Socket? socket) =>
         ReadInfo<uint>(socket, NotSentBytesOffset) > 0 || ReadInfo<uint>(socket, UnackedOffset) > 0;
+
+    /// <summary>Returns true if the peer has closed its sending side or reset the connection. Only Linux reports this.</summary>
+    public static bool HasPeerClosed(Socket? socket) => ReadInfo<byte>(socket, StateOffset) > EstablishedState;
 
     /// <summary>Makes Linux hold back partial segments, or send them. This method has no effect on other systems.</summary>
     public static void SetCork(Socket? socket, bool isCorked)

@@ -6,9 +6,11 @@
 // further, and ClientAccount limits all clients together.
 using System.IO.Pipelines;
 using System.Net;
+using System.Net.Sockets;
 using System.Runtime.CompilerServices;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Limits;
+using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Commands.Clients;
 using Firecloud.Server.Resp.Execution;
@@ -37,9 +39,10 @@ internal sealed class RespConnection : IClientContext
     private readonly ResponseQueue _responses;
     private readonly CancellationTokenSource _eviction = new();
     private readonly CancellationTokenSource _termination = new();
-    private readonly CancellationTokenSource _readsStopped = new();
+    private readonly CancellationTokenSource _readsStopped;
     private (byte[] Name, CommandSpec? Spec) _lastLookup = ([], null);
     private bool _closing;
+    private bool _hasGracePeriodStarted;
     private volatile bool _isDraining;
     private volatile bool _drainsAfterResponse;
     private volatile bool _isBusy;
@@ -50,6 +53,7 @@ internal sealed class RespConnection : IClientContext
         _server = server;
         _context = context;
         _slot = slot;
+        _readsStopped = new CancellationTokenSource(Timeout.InfiniteTimeSpan, server.Time);
         Session = session;
         Account = new ClientAccount(server.Budget, slot.Address, principal: $"{(session.RemoteEndPoint as IPEndPoint)?.Address}")
         {
@@ -102,6 +106,15 @@ internal sealed class RespConnection : IClientContext
     public bool HasInputEnded => _input.HasEnded || _context.ConnectionClosed.IsCancellationRequested;
 
     public bool IsDraining => _isDraining;
+
+    private Socket? Socket => _context.Features.Get<IConnectionSocketFeature>()?.Socket;
+
+    public bool HasLeft()
+    {
+        if (!_hasGracePeriodStarted && TcpProgress.HasPeerClosed(Socket))
+            StartGracePeriod();
+        return _readsStopped.IsCancellationRequested;
+    }
 
     /// <summary>Closes the connection as soon as it has completed the commands in progress. This method is thread-safe.</summary>
     public void Drain()
@@ -232,9 +245,15 @@ internal sealed class RespConnection : IClientContext
     // Stops work immediately after a TCP reset. After a half-close, the socket is still connected, and reads get a grace period.
     private void OnInputEnded()
     {
-        if (_context.Features.Get<IConnectionSocketFeature>()?.Socket is { Connected: false })
+        if (Socket is { Connected: false })
             StopWork();
         else
+            StartGracePeriod();
+    }
+
+    private void StartGracePeriod()
+    {
+        if (!Interlocked.Exchange(ref _hasGracePeriodStarted, true))
             _readsStopped.CancelAfter(ReadGracePeriod);
     }
 

@@ -24,6 +24,12 @@ internal interface IClientContext : IPushClient
     bool IsDraining { get; }
 
     /// <summary>
+    /// Returns true if the client closed the connection or its sending side more than a second ago. The method asks the operating
+    /// system, because unread input can hide the end of the stream.
+    /// </summary>
+    bool HasLeft();
+
+    /// <summary>
     /// Flushes the pending responses, and then waits until a condition holds, the connection is drained or the client closes its
     /// sending side. Push notifications are still sent during the wait.
     /// </summary>

@@ -115,7 +115,7 @@ internal sealed class RespPipeline : Pipeline
                 return;
             }
             if (command is ScriptInvocation { IsReadOnly: true } && Client.Account.ReadsStopped.IsCancellationRequested)
-                throw new ScriptStoppedException("The script was stopped, because the client closed its side of the connection.");
+                throw new ScriptStoppedException(AbandonedScripts.Reason);
             var responseBytes = await command.EvaluateAsync(workspace, this);
             if (Admit(command, responseBytes, responseBytes) && workspace.Violation is null)
                 Retain(command, responseBytes, Math.Max(0, workspace.WrittenBytes - writtenBefore));

@@ -18,12 +18,16 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     // and time given to other processes.
     private static readonly TimeSpan MaxCountedStep = TimeSpan.FromMilliseconds(100);
 
+    // A run counts as expensive after this many full time slices. A cheap one can fill a slice if its thread is descheduled.
+    private const int MaxCheapSlices = 3;
+
     private readonly Dictionary<Key, int> _writtenBytesByKey = [];
     private readonly HashSet<byte[]> _channels = new(BytesComparer.Instance);
     private LuaInterpreter? _interpreter;
     private RespWriter? _writer;
     private long _retainedBytes; // The size of the written values and of the messages.
     private long _chargedBytes;
+    private int _fullSlices;
     private int _database = invocation.Call.Database;
     private bool _writesOtherDatabase;
     private CommandCall? _command; // The command for whose response the script is waiting.
@@ -56,6 +60,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
 
     private ScriptSettings Settings => Client.Server.Settings.Scripts;
 
+    private long NowMs => Client.Server.Time.MonotonicMs();
+
     private bool IsNextStepExpensive =>
         _command is { Spec.IsExpensive: true } or { IsLong: true }
         || (_interpreter?.HasLargeObjects ?? invocation.Script.IsLarge);
@@ -73,6 +79,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     public async Task ExecuteAsync()
     {
         var user = invocation.User;
+        if (Client.Account.ReadsStopped.IsCancellationRequested && !user.Abandoned.MayStart(invocation.Script.Hash, NowMs))
+            throw new ScriptStoppedException(AbandonedScripts.Reason);
         await user.Running.WaitAsync(Client.Account.Terminated);
         try
         {
@@ -85,15 +93,19 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
                     throw new OperationCanceledException();
                 CheckLimits(time, _interpreter?.MemoryBytes ?? 0);
                 var startedAt = Stopwatch.GetTimestamp();
+                TimeSpan elapsed;
                 try
                 {
                     isDone = RunSlice(startedAt);
                 }
                 finally
                 {
-                    var elapsed = user.Charge(startedAt);
-                    time += elapsed < MaxCountedStep ? elapsed : MaxCountedStep;
+                    elapsed = user.Charge(startedAt);
                 }
+                var counted = elapsed < MaxCountedStep ? elapsed : MaxCountedStep;
+                time += counted;
+                if (!TryChargeIfAbandoned(counted) && !isDone)
+                    throw new ScriptStoppedException(AbandonedScripts.Reason);
             }
         }
         finally
@@ -134,6 +146,15 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         return request;
     }
 
+    // Returns false if the run is expensive, its client has left, and the user's allowance for such runs is used up.
+    private bool TryChargeIfAbandoned(TimeSpan step)
+    {
+        if (step.TotalSeconds * Stopwatch.Frequency >= LuaBudget.SliceTicks)
+            _fullSlices++;
+        var isLimited = _fullSlices > MaxCheapSlices && Client.HasLeft();
+        return !isLimited || invocation.User.Abandoned.TryCharge(step, NowMs, invocation.Script.Hash);
+    }
+
     private void CheckLimits(TimeSpan time, long interpreterBytes)
     {
         if (!Client.Account.SetUsage(ref _chargedBytes, interpreterBytes + _retainedBytes) || invocation.Flow.IsClosed)
@@ -144,7 +165,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
             throw new ScriptStoppedException(
                 $"The script ran for more than {Settings.MaxTimeMs} ms (firecloud.resp.scripts.max-time). Do less work in each script."
             );
-        if (Client.Server.Time.MonotonicMs() > invocation.DeadlineMs)
+        if (NowMs > invocation.DeadlineMs)
             throw new ScriptStoppedException(invocation.CreateTimeout());
     }
 

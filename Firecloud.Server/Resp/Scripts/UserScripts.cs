@@ -34,6 +34,8 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
     /// <summary>Gets the semaphore that a script holds while it has an interpreter.</summary>
     public SemaphoreSlim Running { get; } = new(MaxRunning);
 
+    public AbandonedScripts Abandoned { get; } = new(settings);
+
     /// <summary>Returns the cached script with the given hash, or null.</summary>
     public Script? Find(string hash)
     {

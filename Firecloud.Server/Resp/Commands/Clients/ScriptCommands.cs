@@ -1,6 +1,8 @@
+using System.Diagnostics;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
+using Firecloud.Transport.Timing;
 using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands.Clients;
@@ -9,6 +11,9 @@ namespace Firecloud.Server.Resp.Commands.Clients;
 internal static class ScriptCommands
 {
     private const int HashLength = 40;
+
+    // Compiling a script of up to this length costs no more than an ordinary command.
+    private const int MaxCheapBytes = 1024;
 
     public static readonly CommandSpec[] All =
     [
@@ -64,18 +69,34 @@ internal static class ScriptCommands
         var script =
             error is not null ? null
             : TakesHash(call.Spec.Name) ? FindByHash(call, 1)
-            : call.Server.GetScripts(call.Session).Load(call[1], out error);
+            : Load(call, call[1], out error);
         if (script is not null)
             return new ScriptInvocation(call, script, (int)keyCount);
         error ??= "NOSCRIPT No matching script. Please use EVAL.";
         return null;
     }
 
+    private static Script? Load(CommandCall call, byte[] text, out string? error)
+    {
+        var scripts = call.Server.GetScripts(call.Session);
+        var isLimited = text.Length > MaxCheapBytes && call.Client.HasLeft() && scripts.Find(Script.ComputeHash(text)) is null;
+        if (isLimited && !scripts.Abandoned.TryCharge(TimeSpan.Zero, call.Server.Time.MonotonicMs()))
+        {
+            error = $"ERR {AbandonedScripts.Reason} Nothing was written.";
+            return null;
+        }
+        var startedAt = Stopwatch.GetTimestamp();
+        var script = scripts.Load(text, out error);
+        if (isLimited)
+            scripts.Abandoned.TryCharge(Stopwatch.GetElapsedTime(startedAt), call.Server.Time.MonotonicMs());
+        return script;
+    }
+
     private static ResponseWriter Manage(CommandCall call)
     {
         var scripts = call.Server.GetScripts(call.Session);
         if (call.Is(1, "LOAD") && call.Count == 3)
-            return scripts.Load(call[2], out var error) is { } script ? writer => writer.Bulk(script.Hash) : Fail(error!);
+            return Load(call, call[2], out var error) is { } script ? writer => writer.Bulk(script.Hash) : Fail(error!);
         if (call.Is(1, "KILL") && call.Count == 2)
             return Fail("NOTBUSY No scripts in execution right now.");
         if (call.Is(1, "FLUSH"))
