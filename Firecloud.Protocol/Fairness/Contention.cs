@@ -32,9 +32,10 @@ internal sealed class Contention
     /// <param name="flow">The flow that is charged for the work.</param>
     /// <param name="nowMs">The current time.</param>
     /// <param name="extensionMs">The time by which the protection of other users is extended.</param>
-    public bool MustYield(Flow flow, long nowMs, int extensionMs = 0) =>
-        _local.HasOtherThan(flow.PrincipalId, nowMs - extensionMs)
-        || _remote.HasOtherThan(flow.PrincipalId, nowMs)
+    /// <param name="isIgnored">Returns true for the ID of a principal that needs no protection from this work, or is null.</param>
+    public bool MustYield(Flow flow, long nowMs, int extensionMs = 0, Predicate<ulong>? isIgnored = null) =>
+        _local.HasOtherThan(flow.PrincipalId, nowMs - extensionMs, isIgnored)
+        || _remote.HasOtherThan(flow.PrincipalId, nowMs, isIgnored)
         || nowMs < _starvedUntilMs;
 
     public void OnRequest(Flow flow, long nowMs)
@@ -81,37 +82,62 @@ internal sealed class Contention
             _remote.Protect(id, nowMs, MaxProtectedMs);
     }
 
-    // The two most recently active users, which is enough to decide whether any user differs from a given one.
+    // The users whose protection lasts longest.
     private sealed class RecentUsers
     {
-        private User _latest = new(0, long.MinValue, long.MinValue);
-        private User _previous = new(0, long.MinValue, long.MinValue);
+        private const int Capacity = 8;
+
+        private readonly User[] _users = [.. Enumerable.Repeat(new User(0, long.MinValue, long.MinValue), Capacity)];
+        private long _displacedUntilMs = long.MinValue; // The protection of the users for whom there was no room.
 
         // Calls within the same millisecond count once, because a single command can consist of many requests.
         public void Protect(ulong id, long nowMs, int durationMs)
         {
-            if (id != _latest.Id)
-                (_latest, _previous) = (_previous, _latest);
-            if (id != _latest.Id)
-                _latest = new User(id, long.MinValue, nowMs);
-            if (_latest.LastMs != nowMs)
-                _latest = new User(id, nowMs, Math.Min(Math.Max(_latest.UntilMs, nowMs) + durationMs, nowMs + MaxProtectedMs));
+            ref var user = ref _users[FindSlot(id)];
+            if (user.Id != id)
+            {
+                _displacedUntilMs = Math.Max(_displacedUntilMs, user.UntilMs);
+                user = new User(id, long.MinValue, nowMs);
+            }
+            if (user.LastMs != nowMs)
+                user = new User(id, nowMs, Math.Min(Math.Max(user.UntilMs, nowMs) + durationMs, nowMs + MaxProtectedMs));
         }
 
-        public bool HasOtherThan(ulong id, long atMs) => _latest.IsOtherThan(id, atMs) || _previous.IsOtherThan(id, atMs);
-
-        public ulong[] GetProtected(long atMs) =>
-            (_latest.UntilMs > atMs, _previous.UntilMs > atMs) switch
+        public bool HasOtherThan(ulong id, long atMs, Predicate<ulong>? isIgnored)
+        {
+            foreach (var user in _users)
             {
-                (true, true) => [_previous.Id, _latest.Id],
-                (true, false) => [_latest.Id],
-                (false, true) => [_previous.Id],
-                _ => [],
-            };
+                if (user.Id != id && user.UntilMs > atMs && isIgnored?.Invoke(user.Id) != true)
+                    return true;
+            }
+            return _displacedUntilMs > atMs;
+        }
+
+        public ulong[] GetProtected(long atMs)
+        {
+            List<ulong> ids = [];
+            foreach (var user in _users)
+            {
+                if (user.UntilMs > atMs)
+                    ids.Add(user.Id);
+            }
+            return [.. ids];
+        }
+
+        // Returns the index of the user, or else of the user whose protection ends first.
+        private int FindSlot(ulong id)
+        {
+            var first = 0;
+            for (var i = 0; i < _users.Length; i++)
+            {
+                if (_users[i].Id == id)
+                    return i;
+                if (_users[i].UntilMs < _users[first].UntilMs)
+                    first = i;
+            }
+            return first;
+        }
     }
 
-    private readonly record struct User(ulong Id, long LastMs, long UntilMs)
-    {
-        public bool IsOtherThan(ulong id, long atMs) => Id != id && UntilMs > atMs;
-    }
+    private readonly record struct User(ulong Id, long LastMs, long UntilMs);
 }

@@ -233,7 +233,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
 
     private async Task TakeEmptyTurnsAsync()
     {
-        while (IsInDebt && await budget.Work.TakeTurn(Flow, Slice, spentElsewhere: Slice))
+        while (IsInDebt && await budget.Work.TakeTurn(Flow, Slice, spentElsewhere: Slice, followsSlice: true))
             _debt -= Slice;
         await Task.Yield(); // Frees the work queue's thread.
     }
@@ -241,7 +241,8 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     private FairWorkQueue.Turn TakeTurn(bool canRefuse)
     {
         var queuedAt = Stopwatch.GetTimestamp();
-        var turn = budget.Work.TakeTurn(Flow, _used + Slice, _usedInline, canRefuse ? IsObsolete : null);
+        var followsSlice = _usedInline >= Slice / 2;
+        var turn = budget.Work.TakeTurn(Flow, _used + Slice, _usedInline, canRefuse ? IsObsolete : null, followsSlice);
         _lastTurn = (turn, _usedInline);
         _used = TimeSpan.Zero;
         _usedInline = TimeSpan.Zero;

@@ -8,7 +8,7 @@ namespace Firecloud.Server.Limits;
 
 /// <summary>
 /// Runs the expensive work of all clients on dedicated threads. Each work item is a turn, and principals share the turns fairly.
-/// While a turn delays another user or the node, the threads pause for as long as they have worked. The class is thread-safe.
+/// While a turn delays a lighter user or the node, the threads pause for as long as they have worked. The class is thread-safe.
 /// </summary>
 /// <param name="contention">The signal that decides whether the threads pause.</param>
 /// <param name="time">The clock whose time is passed to <paramref name="contention"/>.</param>
@@ -21,11 +21,15 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
     /// </summary>
     public static readonly TimeSpan MaxPause = TimeSpan.FromMilliseconds(20);
 
-    // A request may wait for one time slice per busy connection, which slows its user's request rate. The period after a request
-    // during which other users' work must pause therefore grows by this much per busy connection.
+    // A request may wait for each connection that uses a time slice of its own outside the queue, which slows its user's request
+    // rate. The period after a request during which other users' work must pause therefore grows by this much per such connection.
     private const int ExtensionMsPerFlow = 2;
     private const int MaxCountedFlows = 200;
 
+    // A user is lighter than another if its recent turns have taken less than this fraction of the other's time.
+    private const double LighterUsageRatio = 0.5;
+
+    private static readonly TimeSpan UsageHalfLife = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan SweepInterval = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(1);
 
@@ -34,13 +38,16 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
 
     private readonly FairQueue<Turn> _turns = new(); // Also the monitor on which the threads wait.
     private readonly Dictionary<string, int> _runningByPrincipal = [];
-    private readonly HashSet<Flow> _recentFlows = []; // The flows that have had a turn since the last sweep.
+    private readonly Dictionary<ulong, TimeSpan> _usageByPrincipalId = []; // The time of recent turns, which decays.
+    private readonly HashSet<Flow> _recentFlows = []; // The flows that have had a turn after a slice since the last sweep.
+    private int _queuedSliceCount; // The number of queued turns that follow a slice.
     private int _busyFlowCount;
     private int _threadCount;
     private int _runningCount;
     private TimeSpan _owedPause;
     private long _resumeAt;
     private long _sweptAt;
+    private long _decayedMs = time.MonotonicMs();
     private bool _isDisposed;
 
     /// <summary>Gets the number of threads that one principal may use. One processor remains for the rest of the node.</summary>
@@ -63,8 +70,14 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
     /// <param name="cost">The processor time for which the flow is charged.</param>
     /// <param name="spentElsewhere">The time that the work took on other threads, which also lengthens a pause.</param>
     /// <param name="isObsolete">Returns true if the turn should be dropped. Null if only closing the flow drops it.</param>
-    public Turn TakeTurn(Flow flow, TimeSpan cost, TimeSpan spentElsewhere = default, Func<bool>? isObsolete = null) =>
-        new(this, flow, cost, spentElsewhere, isObsolete);
+    /// <param name="followsSlice">True if the flow has used a time slice of its own on other threads.</param>
+    public Turn TakeTurn(
+        Flow flow,
+        TimeSpan cost,
+        TimeSpan spentElsewhere = default,
+        Func<bool>? isObsolete = null,
+        bool followsSlice = false
+    ) => new(this, flow, cost, spentElsewhere, isObsolete) { FollowsSlice = followsSlice };
 
     /// <summary>Records a client's request, which the work of other principals must not delay.</summary>
     public void OnRequest(Flow flow) => contention.OnRequest(flow, time.MonotonicMs());
@@ -90,6 +103,7 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
                 return;
             }
             _turns.Enqueue(turn.Flow, turn, Math.Max(1, cost.Ticks));
+            _queuedSliceCount += turn.FollowsSlice ? 1 : 0;
             if (_runningByPrincipal.GetValueOrDefault(turn.Flow.Principal) < Parallelism)
                 WakeThread();
         }
@@ -112,7 +126,7 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
     {
         _current = this;
         while (WaitForTurn() is { } turn)
-            EndTurn(turn.Flow, turn.Run());
+            EndTurn(turn, turn.Run());
     }
 
     private Turn? WaitForTurn()
@@ -141,6 +155,7 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
             return null;
         CollectionsMarshal.GetValueRefOrAddDefault(_runningByPrincipal, turn.Flow.Principal, out _)++;
         _runningCount++;
+        _queuedSliceCount -= turn.FollowsSlice ? 1 : 0;
         if (_turns.PrincipalCount > 1 || (_turns.Count > 0 && _turns.Peek().Flow.Principal != FindSaturatedPrincipal()))
             WakeThread();
         return turn;
@@ -156,17 +171,23 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
         return null;
     }
 
-    private void EndTurn(Flow flow, TimeSpan worked)
+    private void EndTurn(Turn turn, TimeSpan worked)
     {
+        var flow = turn.Flow;
         lock (_turns)
         {
             _runningCount--;
             if (--_runningByPrincipal[flow.Principal] == 0)
                 _runningByPrincipal.Remove(flow.Principal);
-            if (_recentFlows.Count < MaxCountedFlows)
+            if (turn.FollowsSlice && _recentFlows.Count < MaxCountedFlows)
                 _recentFlows.Add(flow);
-            if (contention.MustYield(flow, time.MonotonicMs(), _busyFlowCount * ExtensionMsPerFlow))
+            var usage = _usageByPrincipalId.GetValueOrDefault(flow.PrincipalId) + worked;
+            _usageByPrincipalId[flow.PrincipalId] = usage;
+            if (contention.MustYield(flow, time.MonotonicMs(), _busyFlowCount * ExtensionMsPerFlow, IsNotLighter))
                 Pause(worked / Parallelism);
+
+            // A pause stops the turns of all users, so it would only slow down a user who has about as much work here.
+            bool IsNotLighter(ulong id) => _usageByPrincipalId.GetValueOrDefault(id) >= usage * LighterUsageRatio;
         }
     }
 
@@ -185,9 +206,28 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
         if (Stopwatch.GetElapsedTime(_sweptAt) <= SweepInterval)
             return;
         _sweptAt = Stopwatch.GetTimestamp();
-        _turns.RemoveAll(turn => turn.IsObsolete).ForEach(turn => turn.Drop());
-        _busyFlowCount = Math.Min(_recentFlows.Count + _turns.Count, MaxCountedFlows);
+        foreach (var turn in _turns.RemoveAll(turn => turn.IsObsolete))
+        {
+            _queuedSliceCount -= turn.FollowsSlice ? 1 : 0;
+            turn.Drop();
+        }
+        _busyFlowCount = Math.Min(_recentFlows.Count + _queuedSliceCount, MaxCountedFlows);
         _recentFlows.Clear();
+        DecayUsage();
+    }
+
+    private void DecayUsage()
+    {
+        var nowMs = time.MonotonicMs();
+        var factor = Math.Pow(0.5, (nowMs - _decayedMs) / UsageHalfLife.TotalMilliseconds);
+        _decayedMs = nowMs;
+        foreach (var (id, usage) in _usageByPrincipalId)
+        {
+            if (usage * factor < MinPause)
+                _usageByPrincipalId.Remove(id);
+            else
+                CollectionsMarshal.GetValueRefOrNullRef(_usageByPrincipalId, id) = usage * factor;
+        }
     }
 
     /// <summary>The awaitable that <see cref="TakeTurn"/> returns. It must be awaited exactly once.</summary>
@@ -200,6 +240,8 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
         public bool IsCompleted => _isGranted;
 
         internal Flow Flow => flow;
+
+        internal bool FollowsSlice { get; init; }
 
         internal bool IsObsolete => flow.IsClosed || isObsolete?.Invoke() == true;
 

@@ -49,6 +49,50 @@ public sealed class RespFairnessTests
         Assert.Equal(pauses, work.PausedTime > TimeSpan.Zero);
     }
 
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task FairWorkQueue_pauses_for_a_light_user_but_not_for_another_heavy_one(bool hasLightUser)
+    {
+        using var work = new FairWorkQueue(new(), new FakeTimeProvider()) { Parallelism = 1 };
+        var (first, second) = (new Flow("first"), new Flow("second"));
+        await RunAsync(first, TimeSpan.FromHours(1));
+        await RunAsync(second, TimeSpan.FromHours(1));
+        if (hasLightUser)
+            work.OnRequest(new Flow("light"));
+        work.OnRequest(first);
+        work.OnRequest(second);
+
+        await RunAsync(first, TimeSpan.FromMilliseconds(1));
+
+        Assert.Equal(hasLightUser, work.PausedTime > TimeSpan.Zero);
+
+        async Task RunAsync(Flow flow, TimeSpan duration)
+        {
+            for (var i = 0; i < 3; i++)
+                Assert.True(await work.TakeTurn(flow, TimeSpan.Zero, spentElsewhere: duration));
+        }
+    }
+
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task FairWorkQueue_protects_a_request_for_longer_only_if_connections_work_outside_the_queue(bool followsSlice)
+    {
+        var time = new FakeTimeProvider();
+        using var work = new FairWorkQueue(new(), time) { Parallelism = 1 };
+        Task[] turns;
+        using (await OccupyAsync(work))
+        {
+            turns = [.. Enumerable.Range(0, 30).Select(_ => RunAsync())];
+            work.OnRequest(new Flow("light"));
+            time.Advance(TimeSpan.FromMilliseconds(30));
+            await Task.Delay(60); // The queue counts its connections every 50 ms.
+        }
+        await Task.WhenAll(turns).WaitAsync(MaxWait);
+
+        Assert.Equal(followsSlice, work.PausedTime > TimeSpan.Zero);
+
+        async Task RunAsync() =>
+            await work.TakeTurn(new Flow("heavy"), TimeSpan.Zero, TimeSpan.FromMilliseconds(1), followsSlice: followsSlice);
+    }
+
     [Theory, InlineData(1), InlineData(4)]
     public async Task FairWorkQueue_serves_only_other_principals_while_one_principal_uses_all_its_threads(int parallelism)
     {
