@@ -89,6 +89,20 @@ public sealed class ClosedConnectionTests : IAsyncLifetime
         Assert.Equal(70, responses.Length);
     }
 
+    [LinuxFact]
+    public async Task Server_applies_the_writes_that_have_arrived_before_a_reset()
+    {
+        using (await SendWhileBusyAsync([["INCR", "cheap"], CheapScript]))
+        {
+            _client.Socket.Close(timeout: 0);
+            await Polling.UntilAsync(() => _connection.HasInputEnded);
+        }
+        await Polling.UntilAsync(() => _server.ClientCount == 0);
+
+        await using var other = await _cluster.ConnectAsync();
+        Assert.Equal(":3", await other.ExecuteAsync("INCR", "cheap"));
+    }
+
     private async Task<string[]> SendAndLeaveAsync(string[][] commands, bool isExhausted = false)
     {
         using (await SendWhileBusyAsync(commands))

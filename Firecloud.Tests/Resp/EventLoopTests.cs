@@ -75,11 +75,11 @@ public sealed class EventLoopTests : IAsyncLifetime, IDisposable
     }
 
     [LinuxFact]
-    public async Task Connection_fails_the_read_and_ends_the_flush_when_the_client_resets()
+    public async Task Connection_ends_the_read_and_the_flush_when_the_client_resets()
     {
         var reading = ReadToEndAsync(_connection.Input.AsStream());
         _client.Close(timeout: 0);
-        await Assert.ThrowsAsync<ConnectionResetException>(() => reading);
+        await reading;
         Assert.True(_connection.ConnectionClosed.IsCancellationRequested);
         Assert.False(_connection.Socket.Connected);
         Assert.True((await _connection.Output.WriteAsync(_large).AsTask().WaitAsync(MaxWait)).IsCompleted);

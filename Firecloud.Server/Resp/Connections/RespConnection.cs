@@ -26,8 +26,9 @@ namespace Firecloud.Server.Resp.Connections;
 /// <summary>Serves one Redis protocol client connection.</summary>
 internal sealed class RespConnection : IClientContext
 {
-    // How long slow read commands continue after the input ends. The client may have half-closed and still await responses.
-    private static readonly TimeSpan ReadGracePeriod = TimeSpan.FromSeconds(1);
+    // How long all commands continue after the client has closed. It may have half-closed and still await responses, or have sent
+    // writes without reading their responses, in which case closing resets the connection.
+    private static readonly TimeSpan GracePeriod = TimeSpan.FromSeconds(1);
 
     private readonly RespServer _server;
     private readonly ConnectionContext _context;
@@ -212,7 +213,8 @@ internal sealed class RespConnection : IClientContext
     {
         try
         {
-            await using var registration = _context.ConnectionClosed.Register(OnInputEnded);
+            await using var registration = _context.ConnectionClosed.Register(StartGracePeriod);
+            await using var graceRegistration = _readsStopped.Token.Register(OnGracePeriodEnded);
             await ServeAsync();
         }
         finally
@@ -242,19 +244,17 @@ internal sealed class RespConnection : IClientContext
         _input.Wake();
     }
 
-    // Stops work immediately after a TCP reset. After a half-close, the socket is still connected, and reads get a grace period.
-    private void OnInputEnded()
+    // Stops all work after a TCP reset. After a half-close, the socket is still connected.
+    private void OnGracePeriodEnded()
     {
         if (Socket is { Connected: false })
             StopWork();
-        else
-            StartGracePeriod();
     }
 
     private void StartGracePeriod()
     {
         if (!Interlocked.Exchange(ref _hasGracePeriodStarted, true))
-            _readsStopped.CancelAfter(ReadGracePeriod);
+            _readsStopped.CancelAfter(GracePeriod);
     }
 
     private void StopWork()
@@ -336,7 +336,12 @@ internal sealed class RespConnection : IClientContext
                 await LingeringClose.RunAsync(_context, _output);
                 break;
             }
-            if (!await _output.FlushAsync() || (read.IsCompleted && !hasMore))
+            if (!await _output.FlushAsync())
+            {
+                StartGracePeriod();
+                _closing |= _readsStopped.IsCancellationRequested || _termination.IsCancellationRequested;
+            }
+            if (read.IsCompleted && !hasMore)
                 break;
             _isBusy = _reader.IsInPipeline;
             Account.Reservation.Release();

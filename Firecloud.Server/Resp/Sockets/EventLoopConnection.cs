@@ -1,5 +1,5 @@
 // Only the event loop writes to the input pipe and closes the socket, so these steps need no lock. The connection follows the
-// contract of Kestrel's socket transport: an abort resets the TCP connection, a failure surfaces as an exception from the input,
+// contract of Kestrel's socket transport: an abort resets the TCP connection and surfaces as an exception from the input,
 // and ConnectionClosed is canceled on the thread pool when the input has ended for any reason.
 using System.IO.Pipelines;
 using System.Net.Sockets;
@@ -120,7 +120,7 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
         if (error != SocketError.Success || length == 0)
         {
             _loop.Unwatch(Socket, _watchId);
-            EndInput(error == SocketError.Success ? null : new ConnectionResetException($"The connection failed: {error}."));
+            EndInput(null); // An exception would discard the input that has arrived before a reset.
             return;
         }
         _input.Writer.Advance(length);
