@@ -32,7 +32,7 @@ internal sealed class Contention
     /// <param name="flow">The flow that is charged for the work.</param>
     /// <param name="nowMs">The current time.</param>
     /// <param name="extensionMs">The time by which the protection of other users is extended.</param>
-    /// <param name="isIgnored">Returns true for the ID of a principal that needs no protection from this work, or is null.</param>
+    /// <param name="isIgnored">Returns true for the ID of a principal that needs no protection, or is null.</param>
     public bool MustYield(Flow flow, long nowMs, int extensionMs = 0, Predicate<ulong>? isIgnored = null) =>
         _local.HasOtherThan(flow.PrincipalId, nowMs - extensionMs, isIgnored)
         || _remote.HasOtherThan(flow.PrincipalId, nowMs, isIgnored)
@@ -88,7 +88,7 @@ internal sealed class Contention
         private const int Capacity = 8;
 
         private readonly User[] _users = [.. Enumerable.Repeat(new User(0, long.MinValue, long.MinValue), Capacity)];
-        private long _displacedUntilMs = long.MinValue; // The protection of the users for whom there was no room.
+        private long _displacedUntilMs = long.MinValue; // The protection of the users who did not fit.
 
         // Calls within the same millisecond count once, because a single command can consist of many requests.
         public void Protect(ulong id, long nowMs, int durationMs)

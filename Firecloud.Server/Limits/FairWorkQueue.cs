@@ -22,14 +22,14 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
     public static readonly TimeSpan MaxPause = TimeSpan.FromMilliseconds(20);
 
     // A request may wait for each connection that uses a time slice of its own outside the queue, which slows its user's request
-    // rate. The period after a request during which other users' work must pause therefore grows by this much per such connection.
+    // rate. The period after a request during which other users' work must pause therefore grows by this much for each of them.
     private const int ExtensionMsPerFlow = 2;
     private const int MaxCountedFlows = 200;
 
     // A user is lighter than another if its recent turns have taken less than this fraction of the other's time.
     private const double LighterUsageRatio = 0.5;
 
-    private static readonly TimeSpan UsageHalfLife = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan UsageHalvingTime = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan SweepInterval = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(1);
 
@@ -219,7 +219,7 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
     private void DecayUsage()
     {
         var nowMs = time.MonotonicMs();
-        var factor = Math.Pow(0.5, (nowMs - _decayedMs) / UsageHalfLife.TotalMilliseconds);
+        var factor = Math.Pow(0.5, (nowMs - _decayedMs) / UsageHalvingTime.TotalMilliseconds);
         _decayedMs = nowMs;
         foreach (var (id, usage) in _usageByPrincipalId)
         {

@@ -50,7 +50,7 @@ internal sealed class AbandonedScripts(ScriptSettings settings)
         }
     }
 
-    /// <summary>Returns false for a script that has been stopped since the last renewal, and is thus known to be expensive.</summary>
+    /// <summary>Returns false for a script that has been stopped since the last renewal.</summary>
     public bool MayStart(string hash, long nowMs)
     {
         lock (_lock)
