@@ -14,6 +14,7 @@
 //   IssuedCommand               this node                       as for the admin command that it contains
 //   MembershipViewChanged       NodeActor                       nothing
 //   ConfigurationInstalled      NodeActor                       the next messages of a change in progress
+//   ConfigurationUpdate         NodeActor                       nothing, but a discarded member's epoch starts a change
 //
 // MembershipChangeRunner carries out membership changes and shard moves with these messages:
 //
@@ -113,6 +114,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 break;
             case ConfigurationInstalled installed:
                 OnConfigurationInstalled(installed);
+                break;
+            case ConfigurationUpdate update:
+                _changes.OnConfigurationReceived(update.Record.Configuration);
                 break;
             case Tick:
                 OnTick();

@@ -73,6 +73,9 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
         OnTick(_healthyMembers);
     }
 
+    /// <inheritdoc cref="Reconfigurator.OnConfigurationReceived"/>
+    public void OnConfigurationReceived(Configuration other) => _reconfigurator.OnConfigurationReceived(other);
+
     /// <summary>Advances the timers of the reconfiguration and sends any resulting messages.</summary>
     /// <param name="healthyMembers">The members that are responsive and can vote.</param>
     public void OnTick(MemberSet healthyMembers)

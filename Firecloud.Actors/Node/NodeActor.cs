@@ -198,6 +198,7 @@ internal sealed class NodeActor : UntypedActor
                 break;
             case ConfigurationUpdate:
                 _node.Peers[_node.Self].Replica.Forward(message);
+                _master.Forward(message);
                 break;
             case ConfigurationInstalled installed:
                 OnConfigurationInstalled(installed);

@@ -13,6 +13,7 @@
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Streaming;
 using Firecloud.Protocol.Wire;
@@ -52,6 +53,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     private MemberSet _activeMembers;
     private long _nowMs;
     private long? _epochStartMs;
+    private uint _discardedEpoch; // The highest known epoch of a member that a forced recovery has discarded, or 0.
     private long _lastPollMs = long.MinValue / 2;
     private StepState _state;
     private (ConfigurationRecord? Record, long AtMs) _lastBroadcast;
@@ -122,6 +124,19 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         _lastPollMs = long.MinValue / 2;
         if (PendingUpdate is not null && !PendingUpdate.IsNewerThan(installed))
             PendingUpdate = null;
+    }
+
+    /// <summary>
+    /// Handles the configuration that another node has installed. If a forced recovery has discarded it although its epoch is
+    /// higher, the cluster skips past that epoch. Empty members follow the highest epoch, and would otherwise never recover.
+    /// </summary>
+    public void OnConfigurationReceived(Configuration other)
+    {
+        var isAhead = other.Epoch > Math.Max(_record.Configuration.Epoch, _discardedEpoch);
+        if (!isAhead || !ConfigurationSuccessors.IsDiscardedBy(other, _record.Configuration))
+            return;
+        _discardedEpoch = other.Epoch;
+        _lastPollMs = long.MinValue / 2;
     }
 
     /// <summary>Polls the configuration record when a poll is due, and advances a running re-replication.</summary>
@@ -290,6 +305,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             && _nowMs - _epochStartMs >= MaxLogPauseMs
         )
             next ??= MapChange.SetLogPaused(newest, false, _rules);
+        // A suspended cell compares its epoch with incarnations, and chooses a new epoch when it resumes.
+        if (newest.Configuration.Epoch <= _discardedEpoch && !newest.Configuration.Placement.IsSuspended)
+            next ??= newest.WithEpoch(_discardedEpoch + Epochs.ForcedRecoveryJump);
         if (next is null)
             return;
         Transition(StepState.Idle, StepState.Committing);

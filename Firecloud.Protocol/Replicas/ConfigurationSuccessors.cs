@@ -13,13 +13,28 @@ internal static class ConfigurationSuccessors
         // The epochs are also compared, because a new store has no saved configuration.
         if (!record.IsNewerThan(store.Configuration) || record.Configuration.Epoch < installed.Epoch)
             return false;
-        if (store.Identity.IsComplete && ListsDiscardedStore(record, store.Configuration?.Configuration ?? installed))
+        if (
+            store.Identity.IsComplete
+            && ListsDiscardedStore(record.Configuration, store.Configuration?.Configuration ?? installed)
+        )
+            return false;
+        // An empty store may itself have adopted a discarded configuration, so it needs stronger evidence to ignore another one.
+        if (store.Configuration is { } stored && IsDiscardedBy(record.Configuration, stored.Configuration))
             return false;
         if (installed.StoredPlacement is not { } own)
             return true;
         // Compare the cell numbers, because an empty store has no cluster ID yet, and another cell may list the same address.
         return own.Cell == record.Configuration.Placement.Cell && !record.PredatesSuspensionOf(installed);
     }
+
+    /// <summary>
+    /// Returns true if a configuration lists a store that the current one has discarded, but not the reverse. Two groups of
+    /// members can therefore never both consider the other one discarded.
+    /// </summary>
+    public static bool IsDiscardedBy(Configuration other, Configuration current) =>
+        other.Placement.Cell == current.Placement.Cell
+        && ListsDiscardedStore(other, current)
+        && !ListsDiscardedStore(current, other);
 
     /// <summary>
     /// Returns the configuration record that suspends a newly bootstrapped cell if it replaces a lost cell, or null otherwise.
@@ -57,12 +72,12 @@ internal static class ConfigurationSuccessors
     // A member that a forced recovery has discarded can return with a higher epoch, if the survivors had missed a restore. A
     // smaller difference stems from a replacement that the survivors missed, and must not keep their record from being installed.
     // The first replacement after a restore also causes a large difference, and is then mistaken for a discarded store.
-    private static bool ListsDiscardedStore(ConfigurationRecord record, Configuration current) =>
-        record
-            .Configuration.Members.Zip(current.Members)
+    private static bool ListsDiscardedStore(Configuration listing, Configuration reference) =>
+        Enumerable
+            .Range(0, Math.Min(listing.Members.Count, reference.Members.Count))
             .Any(slot =>
-                slot.First != Member.Vacant
-                && slot.First.JoinedInEpoch + (Epochs.ForcedRecoveryJump / 2) < slot.Second.JoinedInEpoch
+                listing.Members[slot] != Member.Vacant
+                && listing.Members[slot].JoinedInEpoch + (Epochs.ForcedRecoveryJump / 2) < reference.Members[slot].JoinedInEpoch
             );
 
     private static ConfigurationRecord Suspend(ConfigurationRecord record, PlacementStatus status, ulong declaredClusterId)

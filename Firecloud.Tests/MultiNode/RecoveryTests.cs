@@ -75,6 +75,37 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         await EventuallyAsync(() => PutAsync(3, "key", "value"));
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public async Task Empty_member_recovers_after_it_has_adopted_the_higher_epoch_of_a_discarded_member()
+    {
+        await StartClusterAsync(onDisk: true);
+        await PutAsync(0, "key", "value");
+        await AwaitStatusAsync(0, s => s.Counters["storedKeys"] == 1);
+
+        // The master misses the epoch of a restore, and is then the only survivor.
+        await CrashAsync(0);
+        await Cluster.ChangeMembersAsync(1, new MemberRequest(MembershipCommand.RaiseEpoch, "", "", (int)Epochs.RestoreJump));
+        await AwaitStatusAsync(2, s => s.Epoch == Epochs.RestoreJump);
+        await CrashAsync(1, 2, 3);
+        Cluster.Wipe(1);
+        Start(0, 1);
+        await AwaitStateAsync(1, VotingState.Recovering);
+        await AwaitVotesAsync(2, 1);
+        await Cluster.Node(1).ForceRecoveryAsync(Timeout);
+        await AwaitVotesAsync(3, 0, 1);
+
+        // The empty member 3 reaches the discarded member 2 first.
+        await CrashAsync(0, 1);
+        Cluster.Wipe(3);
+        Start(2, 3);
+        await AwaitStatusAsync(3, s => s.Epoch == Epochs.RestoreJump);
+        Start(0, 1);
+
+        await AwaitVotesAsync(4, 0, 1, 3);
+        await AwaitShutdownAfterRemovalAsync(2);
+        await ExpectValueAsync(3, "key", "value");
+    }
+
     [Fact]
     public async Task Writes_discarded_by_a_forced_recovery_never_overwrite_later_writes()
     {

@@ -62,6 +62,30 @@ public class ReconfiguratorTests
         Assert.Equal(1, cluster.Installed.Configuration.Votes[3]);
     }
 
+    [Theory]
+    [InlineData("discarded", Epochs.RestoreJump + Epochs.ForcedRecoveryJump)]
+    [InlineData("successor", Epochs.ForcedRecoveryJump)]
+    [InlineData("rival", Epochs.ForcedRecoveryJump)] // Two groups that have discarded each other would skip epochs forever.
+    public void Cluster_skips_past_a_higher_epoch_only_if_it_belongs_to_a_discarded_member(string kind, uint expectedEpoch)
+    {
+        var cluster = new Cluster();
+        var restored = cluster.Installed.WithEpoch(Epochs.RestoreJump);
+        var forced = cluster.Installed.WithEpoch(Epochs.ForcedRecoveryJump).WithNewStores([3]);
+        var other = kind switch
+        {
+            "successor" => forced.WithEpoch(Epochs.RestoreJump),
+            "rival" => restored.WithNewStores([0]),
+            _ => restored,
+        };
+        cluster.Install(forced);
+
+        cluster.Receive(other.Configuration);
+        cluster.RunToCompletion();
+
+        Assert.Equal(expectedEpoch, cluster.Installed.Configuration.Epoch);
+        Assert.Equal(forced.Configuration.Members, cluster.Installed.Configuration.Members);
+    }
+
     // Simulates the reconfigurators of four members and the key that stores the configuration. All members install a committed
     // configuration immediately.
     private sealed class Cluster
@@ -142,11 +166,21 @@ public class ReconfiguratorTests
                 reconfigurator.ReReplication!.PageRequests.RemoveAt(0);
                 reconfigurator.OnPage(new(member, Installed.Configuration.Epoch, request.Nonce, new(4), [], false) { Hash = 0 });
             }
-            if (reconfigurator.PendingUpdate is not { } update)
-                return;
-            Installed = update;
-            foreach (var other in _reconfigurators)
-                other.OnConfigurationInstalled(update);
+            if (reconfigurator.PendingUpdate is { } update)
+                Install(update);
+        }
+
+        public void Install(ConfigurationRecord record)
+        {
+            Installed = record;
+            foreach (var reconfigurator in _reconfigurators)
+                reconfigurator.OnConfigurationInstalled(record);
+        }
+
+        public void Receive(Configuration other)
+        {
+            foreach (var reconfigurator in _reconfigurators)
+                reconfigurator.OnConfigurationReceived(other);
         }
 
         private OperationResult Execute(Operation operation)

@@ -333,6 +333,22 @@ public class RecoveryTests
         Assert.Same(successor, _group.Stores[3].Configuration);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)] // Each configuration lists a store that the other has invalidated, so the higher epoch wins.
+    public void Recovering_member_ignores_the_configuration_of_a_discarded_member_unless_it_has_a_later_replacement(bool hasOne)
+    {
+        var first = new ConfigurationRecord(Make.Configuration(shards: 1));
+        var forced = first.WithEpoch(1 + Epochs.ForcedRecoveryJump).WithNewStores([2, 3]);
+        var restored = first.WithEpoch(Epochs.RestoreJump).WithNewStores(hasOne ? [1] : []);
+        _group.StartRecovery();
+
+        _group.Observed.OnConfigurationCommitted(forced);
+        _group.Observed.OnConfigurationCommitted(restored);
+
+        Assert.Same(hasOne ? restored : forced, _group.Stores[3].Configuration);
+    }
+
     [Fact]
     public void Forced_recovery_waits_while_the_missing_members_could_form_a_quorum()
     {
