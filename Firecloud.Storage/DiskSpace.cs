@@ -81,6 +81,12 @@ internal sealed class DiskSpace
     /// <summary>Gets the number of bytes that can still be written before the disk counts as full.</summary>
     public long HeadroomBytes => _isFull ? 0 : Math.Max(0, FreeBytes - FullThresholdBytes);
 
+    /// <summary>
+    /// Gets the size at which a batch must stop growing, in bytes. The thresholds cover only batches below W. A larger one takes
+    /// its space twice until it is flushed, and several such batches can follow one measurement.
+    /// </summary>
+    public long MaxBatchBytes => Math.Max(_writeBufferBytes / 2, HeadroomBytes / 8);
+
     private long LowThresholdBytes => 3 * _writeBufferBytes;
 
     private long FullThresholdBytes =>

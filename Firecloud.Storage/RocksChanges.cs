@@ -60,6 +60,9 @@ internal sealed class RocksChanges
 
     public RocksHeader? Header { get; set; }
 
+    /// <summary>Gets or sets the approximate size of <see cref="Records"/>, in bytes.</summary>
+    public long RecordBytes { get; set; }
+
     /// <summary>Gets or sets the approximate size of the records that were replaced or removed, in bytes.</summary>
     public long GarbageBytes { get; set; }
 
@@ -68,8 +71,8 @@ internal sealed class RocksChanges
     /// </summary>
     public long BlobGarbageBytes { get; set; }
 
-    /// <summary>Estimates the number of bytes of garbage that a replaced or removed record leaves on disk.</summary>
-    public static long EstimateGarbageBytes(Key key, in RecordMetadata before) => 100 + key.Length + before.ValueBytes;
+    /// <summary>Estimates the number of bytes that a record occupies on disk.</summary>
+    public static long EstimateBytes(Key key, in RecordMetadata record) => 100 + key.Length + record.ValueBytes;
 
     /// <summary>Enumerates the latest change of each selected key in two consecutive change sets.</summary>
     public static IEnumerable<(Key Key, StoredRecord Stored)> Combine(

@@ -136,6 +136,12 @@ internal sealed class RocksDirectory : IDisposable
         private set => Volatile.Write(ref _lastSyncedBatch, value);
     }
 
+    /// <summary>
+    /// Ends all flushes and compactions for good, and fails any write that waits for them. On a full disk, such a write would
+    /// never return.
+    /// </summary>
+    public void CancelBackgroundWork() => Native.Instance.rocksdb_cancel_all_background_work(_db.Handle, 0);
+
     public void Dispose()
     {
         Compactor.Dispose();

@@ -139,6 +139,9 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <inheritdoc/>
     public bool IsDirty => !EnsureUsable(_pending).IsEmpty;
 
+    /// <inheritdoc/>
+    public bool IsBatchFull => _pending.RecordBytes >= _directory.Space.MaxBatchBytes;
+
     /// <summary>
     /// Gets a value indicating whether the disk is too full for new values. The caller must refuse such writes, because the store
     /// does not. This property can be read from any thread.
@@ -396,13 +399,15 @@ internal sealed class RocksRecordStore : IOpenStore
     internal void Flush() => _directory.Flush();
 
     /// <summary>
-    /// Waits for any sync in progress and closes the store. Changes that were not synced are lost, as in a crash.
+    /// Waits for any sync in progress and closes the store. A sync that waits for a flush fails. Changes that were not synced
+    /// are lost, as in a crash.
     /// </summary>
     public void Dispose()
     {
         if (_disposed)
             return;
         _disposed = true;
+        _directory.CancelBackgroundWork();
         Scrub?.Dispose();
         _syncThread.Dispose();
         _prefetcher.Dispose();
@@ -480,8 +485,11 @@ internal sealed class RocksRecordStore : IOpenStore
             : new RocksChanges.Entry(shard, after, wasTombstone, before.Expires, before.Exists);
         _expiry.OnReplaced(key, before.Expires, metadata.Expires);
         _pending.Leaves[leafIndex] = new LeafState(_trees[shard][key.Leaf], _keyCountByLeaf[leafIndex]);
+        _pending.RecordBytes += hasPendingEntry
+            ? metadata.ValueBytes - before.ValueBytes
+            : RocksChanges.EstimateBytes(key, metadata);
         if (before.Exists)
-            _pending.GarbageBytes += RocksChanges.EstimateGarbageBytes(key, before);
+            _pending.GarbageBytes += RocksChanges.EstimateBytes(key, before);
         if (before.ValueBytes >= RocksTuning.MinBlobBytes)
             _pending.BlobGarbageBytes += before.ValueBytes;
         Tombstones.OnReplaced(shard, before, metadata);

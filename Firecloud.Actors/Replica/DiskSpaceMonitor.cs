@@ -47,6 +47,16 @@ internal sealed class DiskSpaceMonitor(
             CheckAndReport();
     }
 
+    /// <summary>
+    /// Reports a disk that a sync has found full. Until the next periodic check, a repair could write more than the reserve
+    /// holds. This method can block on the disk.
+    /// </summary>
+    public void ReportIfFilled()
+    {
+        if (store is RocksRecordStore { IsFull: true } && !replica.DiskSpace.IsFull)
+            CheckAndReport();
+    }
+
     public void Check()
     {
         _lastCheckMs = Node.Time.MonotonicMs();

@@ -228,6 +228,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     // Sends the responses that need no sync, and starts the sync for the others.
     private void OnFlush(bool mayRunBulkStep = false)
     {
+        if (mayRunBulkStep)
+            _diskSpace.ReportIfFilled();
         var output = _replica.Flush(mayRunBulkStep);
         foreach (var outgoing in output.Immediate)
         {
@@ -296,6 +298,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         if (synced.Failure is not null)
             ExceptionDispatchInfo.Throw(synced.Failure);
         _reporter.OnSyncCompleted(synced.DurationMs, NowMs);
+        _diskSpace.ReportIfFilled();
         _replica.OnSynced();
         OnFlush();
     }

@@ -1,3 +1,4 @@
+using System.Security.Cryptography;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Model;
@@ -54,6 +55,31 @@ public class FullDiskTests
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(node, $"new-{node}", "value")).Kind);
         for (var i = 0; i < 100; i++)
             Assert.Equal(i % 2 == 1, (await cluster.GetAsync(i % 4, $"key-{i}")).Value is not null);
+    }
+
+    [ConditionalFact(Needs.Mount)]
+    public async Task Node_that_has_missed_more_writes_than_its_disk_holds_keeps_a_small_reserve()
+    {
+        const string Settings = "firecloud.advanced.storage { write-buffer = 2 MiB, reserve = 6 MiB }";
+        using var disk = new SmallDisk(40);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], Settings, onDisk: true);
+        var onSmallDisk = $"firecloud.storage.data-dir = \"{disk.DataDirectory}\"";
+        await cluster.CrashAsync(2);
+        cluster.StartNode(2, onSmallDisk);
+        await cluster.UntilAsync(2, s => s.State == "voting");
+        await cluster.CrashAsync(2);
+        for (var i = 0; i < 1600; i++)
+        {
+            var put = Operation.Put(RandomNumberGenerator.GetBytes(50_000));
+            Assert.Equal(ResultKind.Done, (await cluster.RunAsync(0, $"key-{i}", put, timeoutMs: 30_000)).Kind);
+        }
+
+        cluster.StartNode(2, onSmallDisk);
+
+        await cluster.UntilAsync(2, s => s.Store is { Full: true });
+        await cluster.UntilAsync(0, s => s.Members[2].Full);
+        var status = await cluster.Node(2).StatusAsync(Polling.Timeout);
+        Assert.Equal(("voting", false, 0L), (status.State, status.Store!.Exhausted, status.Store.BackgroundErrors));
     }
 
     [ConditionalFact(Needs.Mount)]

@@ -82,6 +82,30 @@ public sealed class RocksFullDiskTests : IDisposable
         Assert.Equal(100, Open().Count);
     }
 
+    [ConditionalFact(Needs.Mount)]
+    public async Task Store_can_be_closed_while_a_write_waits_for_a_flush_that_has_no_space()
+    {
+        // The low rate delays the failure of the first flush until both write buffers are full.
+        var store = _fixture.Open(
+            _fixture.Options with
+            {
+                DataDirectory = _disk.DataDirectory,
+                CompactionBytesPerSecond = 1 << 20,
+            }
+        );
+        _disk.FillAllBut(10 << 20);
+        await WriteAsync(store, Enumerable.Range(0, 80), valueBytes: 100_000);
+        await WriteAsync(store, Enumerable.Range(80, 10), valueBytes: 100_000);
+        var blocked = WriteAsync(store, [90], valueBytes: 100);
+        await Polling.UntilAsync(() => blocked.IsCompleted || store.BackgroundErrors > 0);
+
+        await Task.Run(store.Dispose).WaitAsync(Polling.Timeout);
+
+        await Assert.ThrowsAsync<StoreFailedException>(() => blocked);
+        _disk.FillAllBut(-1);
+        Assert.Equal(90, Open().Count);
+    }
+
     [ConditionalTheory(Needs.Mount), InlineData(1000), InlineData(20_000)]
     public async Task Store_that_has_filled_its_disk_has_space_again_after_a_third_of_its_keys_are_deleted(int valueBytes)
     {

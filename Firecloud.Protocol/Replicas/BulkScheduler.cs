@@ -83,7 +83,7 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
         nextTurn = _nextTurn;
         if (_repairPages.HasWork && _consecutiveRepairPages < MaxConsecutiveRepairPages)
             return _repairPages;
-        var canStore = !replica.DiskSpace.IsFull;
+        var canStore = !replica.DiskSpace.IsFull && !replica.IsBatchFull;
         var canIngest = Ingests.HasWork && canStore && replica.CanVote;
         ReadOnlySpan<IBulkTask?> tasks =
         [

@@ -29,6 +29,12 @@ internal interface IRecordStore
     /// <summary>Gets a value indicating whether anything was written since the last sync started.</summary>
     bool IsDirty { get; }
 
+    /// <summary>
+    /// Gets a value indicating whether the writes since the last sync started are as large as the free disk space allows. The
+    /// caller must then start a sync before it stores more records.
+    /// </summary>
+    bool IsBatchFull => false;
+
     /// <summary>Gets the number of stored keys, including tombstones.</summary>
     long Count { get; }
 

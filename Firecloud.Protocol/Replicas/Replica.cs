@@ -99,6 +99,12 @@ internal sealed class Replica
     public bool IsSyncStalled { get; set; }
 
     /// <summary>
+    /// Gets a value indicating whether the disk may have no space for a larger sync. Until that sync starts, the replica drops
+    /// the requests that would wait for it, and copies no records.
+    /// </summary>
+    public bool IsBatchFull => _store.IsBatchFull;
+
+    /// <summary>
     /// Gets or sets a value indicating whether the cell has been restored without this store. The replica then serves only the
     /// configuration record, through which the members suspend the cell.
     /// </summary>
@@ -157,7 +163,7 @@ internal sealed class Replica
 
     private bool HasWorkToFlush => !_immediate.IsEmpty || _pageQueue.HasWork || MustStartSync || HasDueBulkStep;
 
-    private bool MustStartSync => !_isSyncing && (MustSync || _isSyncRequested);
+    private bool MustStartSync => !_isSyncing && (MustSync || _isSyncRequested || IsBatchFull);
 
     private bool MustSync => !_afterSync.IsEmpty || HasUnsyncedBulkChanges || _pendingConfiguration is not null || HasDueChanges;
 
@@ -185,7 +191,7 @@ internal sealed class Replica
         // During a snapshot pause, all responses go through one queue, so that they stay in order.
         var (immediate, afterSync) = Snapshots.IsPaused ? (null, request) : _acceptor.SplitBySyncRequirement(request);
         ExecuteAndRespond(immediate, _immediate);
-        if (!IsSyncStalled)
+        if (!IsSyncStalled && !IsBatchFull)
             ExecuteAndRespond(afterSync, _afterSync);
     }
 
