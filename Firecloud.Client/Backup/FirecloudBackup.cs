@@ -68,7 +68,8 @@ internal static class FirecloudBackup
     {
         for (var attempt = 1; ; attempt++)
         {
-            var (summary, loss) = await TryWriteAsync(client, target, allowsPartial, progress, cancellationToken)
+            var stepName = attempt == 1 ? "backup" : $"backup, attempt {attempt} after a lost snapshot";
+            var (summary, loss) = await TryWriteAsync(client, target, allowsPartial, stepName, progress, cancellationToken)
                 .ConfigureAwait(false);
             if (summary is not null)
                 return summary;
@@ -85,6 +86,7 @@ internal static class FirecloudBackup
         FirecloudClient client,
         string target,
         bool allowsPartial,
+        string stepName,
         IProgress<BulkProgress>? progress,
         CancellationToken cancellationToken
     )
@@ -97,7 +99,7 @@ internal static class FirecloudBackup
             .FindMissingAsync(client, cluster.Configuration.Placement, allowsPartial, cancellationToken)
             .ConfigureAwait(false);
         var scan = new SnapshotReader(client, ShardSet.Of(missing), cancellationToken);
-        var step = new ProgressStep("backup", progress) { GetFraction = () => scan.Fraction };
+        var step = new ProgressStep(stepName, progress) { GetFraction = () => scan.Fraction };
         var registration = new BackupRegistration(client, [.. Enumerable.Range(0, shards).Except(missing)]);
         await using var disposal = registration.ConfigureAwait(false);
         await registration.StartAsync(cancellationToken).ConfigureAwait(false);

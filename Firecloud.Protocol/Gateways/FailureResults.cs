@@ -115,7 +115,8 @@ internal static class FailureResults
         var message =
             cause
             + string.Concat(unreachable.Select(i => DescribePurgeRemedy($"{route.Configuration.Members[i]}") + " "))
-            + "Run 'firecloud status' to find the full disks or in-memory stores, and delete keys or add capacity.";
+            + "Run 'firecloud status' to find the full disks or in-memory stores, and delete keys or add capacity. "
+            + "The space of deleted keys is freed only after a few seconds, and after any running backup.";
         return Create(pending, RefusalCode.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }
 

@@ -82,6 +82,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
         });
         var summary = await FirecloudBackup.BackupAsync(client, _directory, restart);
         Assert.Equal((6, Assert.Single(Directory.GetFiles(_directory))), (summary.Records, summary.File));
+        Assert.Equal("backup, attempt 2 after a lost snapshot", restart.LastStep);
     }
 
     [Fact]
@@ -260,8 +261,11 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     {
         private Func<Task>? _action = action;
 
+        public string? LastStep { get; private set; }
+
         public void Report(BulkProgress value)
         {
+            LastStep = value.Step;
             if (Interlocked.Exchange(ref _action, null) is { } pending)
                 Task.Run(pending).GetAwaiter().GetResult();
         }

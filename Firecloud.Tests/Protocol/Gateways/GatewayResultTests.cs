@@ -216,10 +216,9 @@ public class GatewayResultTests
         bench.Reply(bench.TakeSingleRequest(), ReplyStatus.DiskFull, votes: 2);
         GatewayHarness.AssertRefused(call, RefusalCode.DiskFull);
         Assert.Equal((2, 3), (GatewayHarness.GetResult(call).VotesReachable, GatewayHarness.GetResult(call).VotesNeeded));
-        Assert.Contains(
-            "Storage is full: the members with free space have only 2 of the 3",
-            GatewayHarness.GetResult(call).Message,
-            StringComparison.Ordinal
+        Assert.Matches(
+            "Storage is full: the members with free space have only 2 of the 3.*deleted keys.*running backup",
+            GatewayHarness.GetResult(call).Message
         );
     }
 
