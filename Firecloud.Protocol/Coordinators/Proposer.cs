@@ -83,7 +83,7 @@ internal sealed class Proposer
         Calls.HedgedReads.Hedge();
         if (reconnected.IsEmpty)
             return;
-        Calls.Retransmit(reconnected, sentUntilMs: long.MaxValue);
+        Calls.Retransmit(reconnected, sentUntilMs: long.MaxValue, Reachability.DroppingValues);
         // Announce the latest chosen version of every owned shard, because a reconnected member has missed the announcements.
         // Its gateway needs recent versions to determine whether a retried request was already applied.
         foreach (var owner in Context.OwnedShards)
@@ -218,7 +218,11 @@ internal sealed class Proposer
         Context.ContendedKeys.OnTick(nowMs);
         Context.LockWaits.OnTick(nowMs);
         Context.DistributedLocks.OnTick(nowMs);
-        Calls.Retransmit(Reachability.Members, sentUntilMs: nowMs - Context.Limits.RetransmitAfterMs);
+        Calls.Retransmit(
+            Reachability.Members,
+            sentUntilMs: nowMs - Context.Limits.RetransmitAfterMs,
+            Reachability.DroppingValues
+        );
         foreach (var read in Calls.PendingReads)
         {
             var isOverdue = read.SentMs <= nowMs - Context.Limits.ReadQuorumTimeoutMs;

@@ -169,7 +169,8 @@ internal sealed class QuorumCallTable(
     /// <summary>Retransmits calls to the members that have not responded.</summary>
     /// <param name="members">The members to retransmit to.</param>
     /// <param name="sentUntilMs">The cutoff time. Calls that were last sent after this time are skipped.</param>
-    public void Retransmit(MemberSet members, long sentUntilMs)
+    /// <param name="droppingValues">The members that drop values. They receive only those for which a client is waiting.</param>
+    public void Retransmit(MemberSet members, long sentUntilMs, MemberSet droppingValues)
     {
         // Always retransmit unfinished calls, because clients are waiting for them. Limit the rate for completed writes, which
         // only help a lagging member catch up. Otherwise, a member that returns after a long outage would slow down the cluster.
@@ -184,6 +185,8 @@ internal sealed class QuorumCallTable(
             // it.
             var responded = call.IsDone ? call.Tally.Responded : call.Tally.GetCountedMembers(configuration.Votes);
             var unresponsive = (members & call.Recipients) - responded;
+            if (call is AcceptCall { IsDone: true, Record.Value: not null })
+                unresponsive -= droppingValues;
             if (unresponsive.IsEmpty)
                 continue;
             if (call is AcceptCall { IsInBacklog: true })

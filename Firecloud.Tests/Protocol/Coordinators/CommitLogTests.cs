@@ -130,7 +130,7 @@ public sealed class CommitLogTests
     public void Snapshot_read_waits_for_a_queued_write_that_was_first_sent_by_a_retransmission()
     {
         _owner.Proposer.Submit(Make.Request(901, Make.Put("new"), _owner.GetBallot(B), key: B), LocalOrigin.Instance);
-        _owner.Proposer.Context.Calls.Retransmit([1], sentUntilMs: long.MaxValue);
+        _owner.Proposer.Context.Calls.Retransmit([1], sentUntilMs: long.MaxValue, droppingValues: []);
         Assert.Equal("old new", Show(_owner.Run(A, ReadBoth)));
     }
 

@@ -132,6 +132,29 @@ public class OwnerBoundsTests
     }
 
     [Fact]
+    public void Owner_retransmits_no_completed_value_to_a_member_while_its_disk_is_full()
+    {
+        var owner = new OwnerHarness().BecomeOwner();
+        owner.Proposer.Context.Reachability.DiskFullMembers = [3];
+        owner.Submit(1, Make.Put("v"), new Key("value"));
+        owner.Deliver(0, 1, 2);
+        owner.Submit(2, Operation.Delete(), new Key("tombstone"));
+        owner.Deliver(0, 1, 2);
+
+        Assert.Equal(["tombstone"], GetRetransmittedKeys(1000));
+        owner.Proposer.Context.Reachability.DiskFullMembers = [];
+        Assert.Equal(["tombstone", "value"], GetRetransmittedKeys(2000));
+
+        IEnumerable<string> GetRetransmittedKeys(long nowMs)
+        {
+            owner.DropPendingMessages();
+            owner.Proposer.OnTick(nowMs);
+            owner.Flush();
+            return owner.PendingFor(3).Where(i => i.Operation == ReplicaOperation.Accept).Select(i => i.Key.ToString()).Order();
+        }
+    }
+
+    [Fact]
     public void Owner_throttles_retransmission_only_for_writes_that_a_quorum_has_already_accepted()
     {
         var owner = new OwnerHarness().BecomeOwner();
