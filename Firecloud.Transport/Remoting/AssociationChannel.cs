@@ -33,13 +33,21 @@ internal sealed class AssociationChannel(LinkBudget budget, SendPump pump, Actio
     /// <param name="isHandshake">
     /// True for Akka's handshake, which is queued even if the peer is unreachable, because Akka does not repeat it.
     /// </param>
-    public bool Write(Association association, ReadOnlyMemory<byte> message, bool isFrame, bool isHandshake)
+    /// <param name="isBackground">True if later messages overtake this one.</param>
+    public bool Write(
+        Association association,
+        ReadOnlyMemory<byte> message,
+        bool isFrame,
+        bool isHandshake,
+        bool isBackground = false
+    )
     {
         if (association.Sender.IsClosed)
             return false;
         if (!association.Session.Reachable && !isHandshake)
             return CountDropped();
-        var isQueued = association.Sender.TryWrite(message, isPooled: isFrame && message.Length <= FrameEnvelope.MaxPooledBytes);
+        var isPooled = isFrame && message.Length <= FrameEnvelope.MaxPooledBytes;
+        var isQueued = association.Sender.TryWrite(message, isPooled, isBackground);
         // Drop the message if the client has exceeded its memory budget, because the session is about to be closed. Rejecting the
         // write would make Akka buffer the message.
         if (!isQueued && !budget.IsExceeded)

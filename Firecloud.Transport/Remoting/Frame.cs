@@ -46,6 +46,9 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
     /// </summary>
     internal bool MayBeFromClient { get; set; }
 
+    /// <summary>Gets whether later frames may arrive first, which the transport uses only if this frame is large.</summary>
+    internal bool MayBeOvertaken { get; init; }
+
     /// <summary>Gets whether Akka has serialized this frame.</summary>
     internal bool IsSerialized => _isSerialized;
 

@@ -10,6 +10,9 @@ namespace Firecloud.Transport.Remoting;
 /// <param name="actor">Akka's unwrapped reference to the remote actor.</param>
 internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorRefBase
 {
+    // On a link of 100 Mbit/s, this much data for each of three peers takes 250 ms.
+    private const int CongestedBytes = 1 << 20;
+
     private readonly byte[] _path = GetRecipientPath(actor);
     private readonly bool _isEnabled = fastPath.IsEnabled;
     private CachedSender? _sender;
@@ -20,6 +23,9 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
     /// <inheritdoc/>
     public override ActorPath Path => actor.Path;
 
+    /// <summary>Gets whether so much data waits for the actor's node that its responses may be late.</summary>
+    public bool IsCongested => fastPath.FindHandle(actor.Path.Address) is { QueuedBytes: >= CongestedBytes };
+
     /// <summary>Returns the UTF-8 path of a remote actor in the format that Akka's envelope uses.</summary>
     public static byte[] GetRecipientPath(IActorRef remote) => Encoding.UTF8.GetBytes(remote.Path.ToSerializationFormat());
 
@@ -29,13 +35,17 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
     /// </remarks>
     /// <param name="frame">The encoded message.</param>
     /// <param name="sender">The sending actor, or null.</param>
+    /// <param name="mayBeOvertaken">True if later frames may arrive before this one.</param>
     /// <param name="minVersion">The protocol version that the session must have.</param>
-    public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender, byte minVersion = 0) =>
+    public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender, bool mayBeOvertaken, byte minVersion = 0) =>
         _isEnabled
         && fastPath.FindHandle(actor.Path.Address) is { CanUseFastPath: true } handle
         && handle.Version >= minVersion
         && (_backlog is not { } backlog || backlog == handle.Backlog)
-        && handle.TryWrite(FrameEnvelope.Write(_path, sender is null ? [] : GetSenderPath(sender, handle.Translation), frame));
+        && handle.TryWrite(
+            FrameEnvelope.Write(_path, sender is null ? [] : GetSenderPath(sender, handle.Translation), frame),
+            mayBeOvertaken
+        );
 
     /// <inheritdoc/>
     protected override void TellInternal(object message, IActorRef? sender)
@@ -45,7 +55,7 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
             actor.Tell(message, sender);
             return;
         }
-        if (TryWrite(frame.Bytes.Span, sender))
+        if (TryWrite(frame.Bytes.Span, sender, frame.MayBeOvertaken))
             return;
         // Track the frame as queued in Akka.Remote, so that later frames cannot overtake it on the fast path. If there is no
         // association yet, use a placeholder backlog, which forces the next frame through Akka.Remote too.

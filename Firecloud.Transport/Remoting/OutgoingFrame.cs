@@ -7,14 +7,15 @@ namespace Firecloud.Transport.Remoting;
 /// unavailable.
 /// </summary>
 /// <param name="bytes">The encoded message. The caller may reuse the buffer after the last call to <see cref="SendTo"/>.</param>
-internal ref struct OutgoingFrame(ReadOnlySpan<byte> bytes)
+/// <param name="mayBeOvertaken">See <see cref="Frame.MayBeOvertaken"/>.</param>
+internal ref struct OutgoingFrame(ReadOnlySpan<byte> bytes, bool mayBeOvertaken = false)
 {
     private readonly ReadOnlySpan<byte> _bytes = bytes;
     private Frame? _copy;
 
     public void SendTo(IActorRef receiver, IActorRef? sender)
     {
-        if (receiver is not FrameRef remote || !remote.TryWrite(_bytes, sender))
+        if (receiver is not FrameRef remote || !remote.TryWrite(_bytes, sender, mayBeOvertaken))
             receiver.Tell(_copy ??= new Frame(_bytes.ToArray()), sender);
     }
 
@@ -24,5 +25,5 @@ internal ref struct OutgoingFrame(ReadOnlySpan<byte> bytes)
     /// </summary>
     /// <returns>False if the caller must send an encoding that all versions can decode instead.</returns>
     public readonly bool TrySendTo(IActorRef receiver, IActorRef? sender, byte minVersion) =>
-        receiver is FrameRef remote && remote.TryWrite(_bytes, sender, minVersion);
+        receiver is FrameRef remote && remote.TryWrite(_bytes, sender, mayBeOvertaken, minVersion);
 }

@@ -10,6 +10,9 @@ namespace Firecloud.Transport.Remoting;
 
 internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 {
+    // Smaller frames stay in order, because a replica applies deltas and log slots most cheaply in that order.
+    private const int MinBackgroundBytes = 2 << 20;
+
     private readonly AssociationChannel _owner;
     private readonly Association _association;
     private readonly int _maxMessageBytes;
@@ -120,11 +123,19 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     public bool HasCapacity(long maxBacklogBytes) =>
         _isClosed || (!_isAkkaBackpressured && _association.Sender.HasCapacity && Backlog.Bytes <= maxBacklogBytes);
 
+    /// <inheritdoc cref="StreamSender.QueuedBytes"/>
+    public long QueuedBytes => _association.Sender.QueuedBytes;
+
     /// <summary>Sends a message from the calling thread, bypassing Akka.Remote.</summary>
     /// <param name="message">A message created by <see cref="FrameEnvelope.Write"/>.</param>
+    /// <param name="mayBeOvertaken">True if later messages may arrive before this one.</param>
     /// <returns>False if the message was not accepted and must go through Akka.Remote.</returns>
-    public bool TryWrite(ArraySegment<byte> message) =>
-        message.Count <= _maxMessageBytes && _owner.Write(_association, message, isFrame: true, isHandshake: false);
+    public bool TryWrite(ArraySegment<byte> message, bool mayBeOvertaken)
+    {
+        var isBackground = mayBeOvertaken && message.Count > MinBackgroundBytes && Version >= StreamSender.FragmentsVersion;
+        return message.Count <= _maxMessageBytes
+            && _owner.Write(_association, message, isFrame: true, isHandshake: false, isBackground);
+    }
 
     /// <inheritdoc/>
     [Obsolete("Obsolete in Akka.Remote. Use the overload that takes a reason.")]

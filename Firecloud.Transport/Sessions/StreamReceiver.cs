@@ -1,6 +1,6 @@
 // Reassembles the receiving side of a stream. Segments may arrive out of order or duplicated, and each complete message is
 // delivered exactly once. In-order bytes are copied directly into their message. Out-of-order bytes wait in a ring buffer that is
-// bounded by the receive window.
+// bounded by the receive window. The fragments in the stream form a second stream, which holds the background messages.
 //
 // A segment beyond the window or a message above the size limit is a protocol violation, for which the caller ends the session.
 // Memory for a message is allocated only after its length is validated. For a client's large message, memory grows as the data
@@ -41,9 +41,16 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     // The number of bytes received for the current message, or -1 while its length prefix is being read.
     private int _filled = -1;
     private long _reservedBytes;
+    private StreamReceiver? _background;
+    private int _missingFragmentBytes;
 
     /// <summary>Gets the next expected stream offset. All earlier bytes have been processed.</summary>
     public long NextOffset { get; private set; }
+
+    private bool AcceptsFragments { get; init; } = true;
+
+    private StreamReceiver Background =>
+        _background ??= new StreamReceiver(windowBytes, maxMessageBytes, slab, account) { AcceptsFragments = false };
 
     /// <summary>Processes a segment of the stream.</summary>
     /// <param name="offset">The stream offset of the segment's first byte.</param>
@@ -79,6 +86,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     {
         ReleaseRing();
         ReleaseReservation();
+        _background?.Release();
     }
 
     private void ReleaseRing()
@@ -153,10 +161,19 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
         NextOffset += data.Length;
         while (!data.IsEmpty)
         {
+            if (_missingFragmentBytes > 0)
+            {
+                var fragment = data[..Math.Min(data.Length, _missingFragmentBytes)];
+                if (!Background.TryParse(fragment, completed))
+                    return false;
+                data = data[fragment.Length..];
+                _missingFragmentBytes -= fragment.Length;
+                continue;
+            }
             if (_filled < 0 && !TryReadLength(ref data))
                 return false;
             if (_filled < 0)
-                // The length prefix is still incomplete, so read its next byte.
+                // The length prefix is still incomplete, or has announced a fragment.
                 continue;
             var count = Math.Min(data.Length, _length - _filled);
             if (_filled + count > _message.Length && !TryGrow(_filled + count))
@@ -204,8 +221,16 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
         var prefix = (ReadOnlySpan<byte>)_prefix;
         Varint.TryRead(ref prefix, out var length);
         _prefixLength = 0;
+        var isFragment = AcceptsFragments && (length & StreamSender.FragmentFlag) != 0;
+        if (isFragment)
+            length -= StreamSender.FragmentFlag;
         if (length > maxMessageBytes)
             return false;
+        if (isFragment)
+        {
+            _missingFragmentBytes = (int)length;
+            return true;
+        }
         _length = (int)length;
         _filled = 0;
         var growsOnDemand = account is not null && ReceiveSlab.IsLarge(_length);

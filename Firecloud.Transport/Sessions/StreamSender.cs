@@ -2,6 +2,8 @@
 // followed by its bytes. A packet can carry any segment of the stream, so fragmentation, coalescing and retransmission need no
 // special handling.
 //
+// A background message is encoded in the same way, but its encoding enters the stream in fragments, between the other messages.
+//
 // TryWrite is thread-safe. The lock of the owning link protects all other methods.
 //
 // The queued and unacknowledged bytes are limited by the queue capacity, and the bytes in flight are limited by the peer's
@@ -23,9 +25,16 @@ namespace Firecloud.Transport.Sessions;
 /// <param name="account">The account that is charged for queued messages, or null if the memory is not accounted for.</param>
 internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAccount? account = null)
 {
-    private readonly record struct Message(long Start, ReadOnlyMemory<byte> Body, bool IsPooled)
+    /// <summary>The first protocol version whose receivers accept fragments.</summary>
+    public const byte FragmentsVersion = 11;
+
+    /// <summary>The bit that marks a fragment in a length prefix. It exceeds the length of any message.</summary>
+    public const int FragmentFlag = 1 << 29;
+
+    private readonly record struct Message(long Start, ReadOnlyMemory<byte> Body, long Cost, bool IsPooled, bool IsFragment)
     {
-        public int PrefixLength => Varint.Size((ulong)Body.Length);
+        public ulong Prefix => (ulong)(IsFragment ? Body.Length | FragmentFlag : Body.Length);
+        public int PrefixLength => Varint.Size(Prefix);
         public long End => Start + PrefixLength + Body.Length;
     }
 
@@ -35,7 +44,15 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     /// </summary>
     private const int MessageOverhead = 64;
 
+    private const int FragmentBytes = 16 << 10;
+
+    // Other messages may use this many bytes between two fragments, so that they cannot starve a background message.
+    private const int MaxBytesBetweenFragments = 4 * FragmentBytes;
+
     private readonly ConcurrentQueue<(ReadOnlyMemory<byte> Body, bool IsPooled)> _pending = new();
+    private ConcurrentQueue<ReadOnlyMemory<byte>>? _background; // Created on demand, because few associations need it.
+    private ReadOnlyMemory<byte> _backgroundRest; // The part of the current background message that is not in the stream yet.
+    private long _lastFragmentEnd;
 
     // The messages that have been assigned a stream offset and are not yet fully acknowledged. The entries before index _head are
     // no longer in use.
@@ -59,22 +76,25 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     public bool IsClosed => _closed;
 
     /// <summary>Gets whether the peer has acknowledged all queued bytes.</summary>
-    public bool IsFlushed => _ackedOffset == _endOffset && _pending.IsEmpty;
+    public bool IsFlushed => _ackedOffset == _endOffset && !HasPending;
 
     /// <summary>Gets the end offset of the stream, which is final once the stream is closed.</summary>
     public long End => _endOffset;
 
     /// <summary>Gets whether <see cref="TakeSegment"/> would return any data.</summary>
     public bool HasData =>
-        _lost.Count > 0 || ((_nextOffset < _endOffset || !_pending.IsEmpty) && _nextOffset < _ackedOffset + windowBytes);
+        _lost.Count > 0 || ((_nextOffset < _endOffset || HasPending) && _nextOffset < _ackedOffset + windowBytes);
+
+    private bool HasPending => !_pending.IsEmpty || !_backgroundRest.IsEmpty || _background is { IsEmpty: false };
 
     /// <summary>Queues a message. This method is thread-safe and does not block.</summary>
     /// <param name="message">The message, which must not be modified afterwards.</param>
     /// <param name="isPooled">
     /// True if the message exclusively owns an array from the shared pool, which is returned after the message is acknowledged.
     /// </param>
+    /// <param name="isBackground">True if later messages overtake this one. Its array is never returned to the pool.</param>
     /// <returns>False if the stream is closed, or the queue capacity or the memory budget is exhausted.</returns>
-    public bool TryWrite(ReadOnlyMemory<byte> message, bool isPooled = false)
+    public bool TryWrite(ReadOnlyMemory<byte> message, bool isPooled = false, bool isBackground = false)
     {
         if (_closed)
             return false;
@@ -85,7 +105,10 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
             Interlocked.Add(ref _queuedBytes, -Cost(message));
             return false;
         }
-        _pending.Enqueue((message, isPooled));
+        if (isBackground)
+            LazyInitializer.EnsureInitialized(ref _background, static () => new()).Enqueue(message);
+        else
+            _pending.Enqueue((message, isPooled));
         if (_abandoned)
             DropAll(); // Another thread abandoned the stream during this write, so discard the message.
         return true;
@@ -134,6 +157,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
         _messages.Clear();
         _lost.Clear();
         _acked.Clear();
+        _backgroundRest = default;
         _head = 0;
         _nextOffset = _endOffset;
         _ackedOffset = _endOffset;
@@ -154,14 +178,12 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
         var dropped = 0;
         while (_pending.TryDequeue(out var message))
         {
-            ReleaseCost(message.Body);
+            Release(Cost(message.Body));
             dropped++;
         }
-        while (_messages.Count > _head && _messages[^1].Start >= _nextOffset && _messages[^1].Start > 0)
+        while (_background is not null && _background.TryDequeue(out var message))
         {
-            ReleaseCost(_messages[^1].Body);
-            _endOffset = _messages[^1].Start;
-            _messages.RemoveAt(_messages.Count - 1);
+            Release(Cost(message));
             dropped++;
         }
         return dropped;
@@ -200,15 +222,16 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
             _lost.Remove(_acked[i].Start, _acked[i].End);
     }
 
-    private void ReleaseCost(ReadOnlyMemory<byte> message)
+    private void Release(long cost)
     {
-        Interlocked.Add(ref _queuedBytes, -Cost(message));
-        account?.Release(Cost(message));
+        Interlocked.Add(ref _queuedBytes, -cost);
+        account?.Release(cost);
     }
 
     private void DropAll()
     {
         _pending.Clear();
+        _background?.Clear();
         var remainingBytes = Interlocked.Exchange(ref _queuedBytes, 0);
         if (remainingBytes != 0)
             account?.Release(remainingBytes);
@@ -218,21 +241,50 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
 
     private bool TryAppendPending()
     {
+        if (_endOffset - _lastFragmentEnd >= MaxBytesBetweenFragments && TryAppendFragment())
+            return true;
         if (!_pending.TryDequeue(out var pending))
+            return TryAppendFragment();
+        Append(new Message(_endOffset, pending.Body, Cost(pending.Body), pending.IsPooled, IsFragment: false));
+        return true;
+    }
+
+    // The first fragment of a message is its length prefix, so that the others can be slices of the message.
+    private bool TryAppendFragment()
+    {
+        if (!_backgroundRest.IsEmpty)
+        {
+            var slice = _backgroundRest[..Math.Min(_backgroundRest.Length, FragmentBytes)];
+            _backgroundRest = slice.Length == _backgroundRest.Length ? default : _backgroundRest[slice.Length..];
+            Append(new Message(_endOffset, slice, slice.Length, IsPooled: false, IsFragment: true));
+        }
+        else if (_background is not null && _background.TryDequeue(out _backgroundRest))
+        {
+            var prefix = new byte[Varint.Size((ulong)_backgroundRest.Length)];
+            Varint.Write(prefix, (ulong)_backgroundRest.Length);
+            Append(new Message(_endOffset, prefix, MessageOverhead, IsPooled: false, IsFragment: true));
+        }
+        else
+        {
             return false;
-        var message = new Message(_endOffset, pending.Body, pending.IsPooled);
+        }
+        _lastFragmentEnd = _endOffset;
+        return true;
+    }
+
+    private void Append(in Message message)
+    {
         _messages.Add(message);
         _endOffset = message.End;
-        return true;
     }
 
     private void ReleaseAcked()
     {
         while (_head < _messages.Count && _messages[_head].End <= _ackedOffset)
         {
-            var (_, body, isPooled) = _messages[_head];
+            var (_, body, cost, isPooled, _) = _messages[_head];
             _messages[_head++] = default;
-            ReleaseCost(body);
+            Release(cost);
             if (isPooled && MemoryMarshal.TryGetArray(body, out var array))
                 ArrayPool<byte>.Shared.Return(array.Array!);
         }
@@ -254,7 +306,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
             var prefixLength = message.PrefixLength;
             if (position < prefixLength)
             {
-                Varint.Write(prefix, (ulong)message.Body.Length);
+                Varint.Write(prefix, message.Prefix);
                 var prefixBytes = Math.Min(prefixLength - position, destination.Length);
                 prefix.Slice(position, prefixBytes).CopyTo(destination);
                 destination = destination[prefixBytes..];

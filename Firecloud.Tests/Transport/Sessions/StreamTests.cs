@@ -19,6 +19,12 @@ public class StreamTests
                 .Range(0, random.Next(1, 30))
                 .Select(_ => new byte[random.Next(4) == 0 ? random.Next(20_000) : random.Next(100)])
                 .ToList();
+            var background = Enumerable.Range(0, random.Next(3)).Select(_ => new byte[random.Next(20_000, 60_000)]).ToList();
+            foreach (var message in background)
+            {
+                random.NextBytes(message);
+                Assert.True(sender.TryWrite(message, isBackground: true));
+            }
             foreach (var message in messages)
             {
                 random.NextBytes(message);
@@ -46,7 +52,9 @@ public class StreamTests
             }
             while (segments.Count > 0)
                 Deliver();
-            Assert.Equal(messages.Select(Convert.ToHexString), completed.Select(m => Convert.ToHexString(m.Span)));
+            var received = completed.ToLookup(m => m.Length >= 20_000, m => Convert.ToHexString(m.Span));
+            Assert.Equal(messages.Select(Convert.ToHexString), received[false]);
+            Assert.Equal(background.Select(Convert.ToHexString), received[true]);
             Assert.True(
                 sender.IsFlushed && sender.QueuedBytes == 0,
                 $"Seed {seed}: the sender is not flushed and has {sender.QueuedBytes} bytes queued."
@@ -69,6 +77,44 @@ public class StreamTests
     }
 
     [Fact]
+    public void Message_waits_for_at_most_one_fragment_of_a_background_message()
+    {
+        var (sender, receiver) = (new StreamSender(1 << 30, 1 << 30), new StreamReceiver(1 << 20, 1 << 20, new ReceiveSlab()));
+        sender.TryWrite(new byte[1 << 20], isBackground: true);
+        Assert.Empty(Transfer(sender, receiver, 1000));
+
+        sender.TryWrite(new byte[10]);
+
+        Assert.Equal([10], Transfer(sender, receiver, 16_000));
+        Assert.Equal([1 << 20], Transfer(sender, receiver, 1 << 20));
+    }
+
+    [Fact]
+    public void Background_message_gets_a_fifth_of_a_saturated_stream()
+    {
+        var (sender, receiver) = (new StreamSender(1 << 30, 1 << 30), new StreamReceiver(1 << 20, 1 << 20, new ReceiveSlab()));
+        sender.TryWrite(new byte[160_000], isBackground: true);
+        for (var i = 0; i < 2000; i++)
+            sender.TryWrite(new byte[1000]);
+
+        Assert.Contains(160_000, Transfer(sender, receiver, 900_000));
+    }
+
+    [Fact]
+    public void StreamSender_DropUnsent_keeps_a_partially_sent_background_message()
+    {
+        var (sender, receiver) = (new StreamSender(1 << 30, 1 << 30), new StreamReceiver(1 << 20, 1 << 20, new ReceiveSlab()));
+        sender.TryWrite(new byte[50_000], isBackground: true);
+        sender.TryWrite(new byte[60_000], isBackground: true);
+        Transfer(sender, receiver, 1000);
+
+        Assert.Equal(1, sender.DropUnsent());
+
+        Assert.Equal([50_000], Transfer(sender, receiver, 200_000));
+        Assert.Equal((true, 0), (sender.IsFlushed, sender.QueuedBytes));
+    }
+
+    [Fact]
     public void Stream_rejects_data_that_exceeds_its_configured_limits()
     {
         var receiver = new StreamReceiver(1_000, 500, new ReceiveSlab());
@@ -76,6 +122,10 @@ public class StreamTests
         Assert.False(receiver.TryReceive(901, new byte[100], [])); // The data extends beyond the receive window.
         // The length prefix announces 501 bytes, which exceeds the max message size.
         Assert.False(new StreamReceiver(1_000, 500, new ReceiveSlab()).TryReceive(0, [0x41, 0xF5], []));
+
+        // A fragment announces the same length, or another fragment.
+        Assert.False(new StreamReceiver(1_000, 500, new ReceiveSlab()).TryReceive(0, [0xA0, 0, 0, 2, 0x41, 0xF5], []));
+        Assert.False(new StreamReceiver(1_000, 500, new ReceiveSlab()).TryReceive(0, [0xA0, 0, 0, 4, 0xA0, 0, 0, 1], []));
 
         var sender = new StreamSender(capacityBytes: 1_000, windowBytes: 100);
         Assert.True(sender.TryWrite(new byte[800]));
@@ -112,5 +162,16 @@ public class StreamTests
         fresh.TryWrite(new byte[5]);
         Assert.Equal(1, fresh.DropUnsent());
         Assert.Equal(6, fresh.End);
+    }
+
+    // Transfers and acknowledges up to the given number of bytes, and returns the lengths of the completed messages.
+    private static List<int> Transfer(StreamSender sender, StreamReceiver receiver, int bytes)
+    {
+        var buffer = new byte[bytes];
+        var completed = new List<ReadOnlyMemory<byte>>();
+        var count = sender.TakeSegment(buffer, out var offset);
+        Assert.True(receiver.TryReceive(offset, buffer.AsSpan(0, count), completed));
+        sender.OnAcked(offset, count);
+        return completed.ConvertAll(message => message.Length);
     }
 }
