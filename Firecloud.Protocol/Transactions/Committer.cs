@@ -1,6 +1,7 @@
 // Implements a transaction's commit and finish phases. A command group that spans cells can have several parts, each with its own
 // commit slot. The first part that writes is the leader, and the other writing parts are followers. Followers are prepared before
 // the leader commits and are committed afterwards, so all parts have the same outcome unless a cell fails.
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Space;
@@ -13,6 +14,9 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
     // The timeout for committing the deciding part (leader) of a cross-cell transaction, and again for reading its outcome. The
     // sum must stay below LeaderGraceMs, after which shard owners may abort the other, prepared parts.
     private const int LeaderTimeoutMs = SlotFence.LeaderGraceMs * 2 / 5;
+
+    // The finish phase overtakes waiting requests, so a large one runs in steps that leave half of a gateway's window free.
+    private const int MaxFinishBytes = 1 << 20;
 
     private bool _freesSpace;
 
@@ -263,7 +267,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
 
     public IEnumerable<Phase> Finish(long timeoutMs)
     {
-        List<(Key, Operation)> requests = [];
+        List<(Key Key, Operation Operation)> requests = [];
         foreach (var part in attempt.Parts)
         {
             // Keep the locks if the outcome is unknown, because the commit may still arrive. LockResolver removes them later.
@@ -278,10 +282,16 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         }
         if (requests.Count == 0)
             yield break;
-        var finish = new Phase(requests, timeoutMs) { IsUrgent = true };
-        yield return finish;
-        if (!finish.IsDone)
-            attempt.Parts.ForEach(part => part.ReusesSlot &= part.Outcome != ResultKind.Done);
+        var endMs = context.NowMs + timeoutMs;
+        foreach (var step in Batching.Split(requests, MaxFinishBytes, request => request.Operation.PayloadBytes))
+        {
+            var finish = new Phase(step, endMs - context.NowMs) { IsUrgent = true };
+            yield return finish;
+            if (finish.IsDone)
+                endMs = context.NowMs + timeoutMs;
+            else
+                attempt.Parts.ForEach(part => part.ReusesSlot &= part.Outcome != ResultKind.Done);
+        }
         foreach (var part in attempt.Parts.FindAll(HoldsLargeCommit))
         {
             var clear = new Phase([(part.Slot!.Key, Operation.CompareAndSet(part.Slot.Version, CommitRecord.Empty))], timeoutMs);

@@ -34,10 +34,21 @@ public sealed class LargeTransactionTests
 
         Assert.Equal(OperationResult.Applied, transaction.Result);
         Assert.DoesNotContain(Operations, operation => operation.Kind == OperationKind.Commit);
-        var (commit, finish, clear) = (Operations.ElementAt(^3), Operations.ElementAt(^2), Operations.Last());
+        var (commit, finish, clear) = (Operations.ElementAt(^5), Operations.ElementAt(^2), Operations.Last());
         Assert.Equal(3, CommitRecord.Decode(commit.Value)?.Writes.Count);
         Assert.Equal(OperationKind.Finish, finish.Kind);
         Assert.Equal((OperationKind.CompareVersionAndSet, CommitRecord.Empty), (clear.Kind, clear.Value));
+    }
+
+    [Fact]
+    public void Large_commit_is_finished_in_steps_that_do_not_fill_the_window_of_a_gateway()
+    {
+        var transaction = Create(keyCount: 35);
+
+        Run(transaction, () => Write(transaction, 100_000));
+
+        var steps = _phases.Where(phase => phase.Requests[0].Operation is { Kind: OperationKind.Finish, Value: not null });
+        Assert.Equal([10, 10, 10, 5], steps.Select(phase => phase.Requests.Count));
     }
 
     [Fact]

@@ -298,7 +298,7 @@ all = [];
             "A slot is reused before the writes of its commit are applied.",
             TransactionSwarms.DisjointKeys,
             new Patch(
-                "[||]var finish = new Phase(requests,",
+                "[||]var endMs = context.NowMs + timeoutMs;",
                 "if (attempt.Parts.Exists(part => part.Outcome == ResultKind.Done)) attempt.ReturnSlots();"
             )
         ),
