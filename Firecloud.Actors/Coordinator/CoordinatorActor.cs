@@ -471,6 +471,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         peers.IsOverloaded = _overload.Update(HasQuorum && _coordinator.HasBacklog, now);
         _coordinator.Gateway.TimeoutMultiplier = peers.TimeoutMultiplier;
         _coordinator.IsPageCollectorBehind = _node.IsPageCollectorBehind;
+        _coordinator.Proposer.OnCongested(_node.CongestedMembers, now);
         _coordinator.OnTick(now);
         _otherCells.Links.OnTick(now);
         _authorizer.WriteAudit?.OnTick(now);

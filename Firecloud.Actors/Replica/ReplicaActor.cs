@@ -195,12 +195,16 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     {
         var isHandled =
             _node.TryDecode(frame, out var message)
-            && (_replica.TryHandle(message) || _transfers.TryHandle(message, Sender, frame));
+            && (IsPrematureComparison(message) || _replica.TryHandle(message) || _transfers.TryHandle(message, Sender, frame));
         _reporter.CountFrame(message, isHandled);
         if (message is ReplicaRequest request)
             RecordUse(request);
         frame.Release();
     }
+
+    // The member would find that it lacks the records that are still queued for it, and fetch them a second time. Without a
+    // response, it compares with the next member.
+    private bool IsPrematureComparison(object message) => message is TreeRequest tree && _node.Peers[tree.From].IsCongested();
 
     // Marks newly written cache entries as recently used. Otherwise, the evictor could delete a new entry before the access
     // report from another member arrives.

@@ -33,6 +33,9 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
     /// <summary>Gets the member's pub/sub actor, which exchanges published messages with other members.</summary>
     public IActorRef PubSub { get; init; } = ActorRefs.Nobody;
 
+    /// <summary>Gets a function that returns <see cref="FrameRef.IsCongested"/> for the member.</summary>
+    public Func<bool> IsCongested { get; init; } = () => Replica is FrameRef { IsCongested: true };
+
     /// <summary>The placeholder for an unused position in the member list.</summary>
     public static readonly Peer Vacant = new(
         ActorRefs.Nobody,
@@ -385,12 +388,28 @@ internal sealed class NodeContext
         set => _shared.GetControlPlaneStatus = value;
     }
 
-    public Frame Encode(object message) => new(_codec.Encode(message, ClusterId));
+    /// <summary>Gets the members for which so much data waits in the transport that their responses may be late.</summary>
+    public MemberSet CongestedMembers
+    {
+        get
+        {
+            var members = MemberSet.Empty;
+            for (var member = 0; member < Peers.Count; member++)
+                members = Peers[member].IsCongested() ? members.With(member) : members;
+            return members;
+        }
+    }
+
+    public Frame Encode(object message) => new(_codec.Encode(message, ClusterId)) { MayBeOvertaken = MayBeOvertaken(message) };
 
     /// <summary>
     /// Encodes a message without copying the bytes. The frame must be sent before this thread encodes another message.
     /// </summary>
-    public OutgoingFrame EncodeToSend(object message) => new(_codec.EncodeToSpan(message, ClusterId));
+    public OutgoingFrame EncodeToSend(object message) => new(_codec.EncodeToSpan(message, ClusterId), MayBeOvertaken(message));
+
+    // These messages can hold a large commit. Requests can too, but a coordinator drops a batch that has been overtaken.
+    private static bool MayBeOvertaken(object message) =>
+        message is ReplicaRequest or ReplicaResponse or RecordsResponse or RangePage;
 
     /// <summary>
     /// Encodes a message without a cluster ID, so that any node can decode it regardless of the cluster that it belongs to.

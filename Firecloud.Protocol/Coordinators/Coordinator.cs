@@ -430,6 +430,7 @@ internal sealed class Coordinator
         var onPaused = _context.HandOvers.IsSettled ? _onPaused : null;
         if (onPaused is not null)
             _onPaused = null;
+        Proposer.SpareCommittingLocks();
         _resolver.Resolve(_context.LockWaits.Overdue);
         foreach (var pull in Drain(Proposer.Outbox.Pulls))
             _pulls.Start(pull, _context.NowMs);

@@ -11,9 +11,11 @@ using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Coordinators.Shards;
 using Firecloud.Protocol.Coordinators.Throttling;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Coordinators;
@@ -205,6 +207,9 @@ internal sealed class Proposer
         Context.Cache.Evict();
     }
 
+    /// <inheritdoc cref="QuorumCallTable.OnCongested"/>
+    public void OnCongested(MemberSet members, long nowMs) => Calls.OnCongested(members, nowMs);
+
     /// <summary>
     /// Advances the clock and retransmits the calls whose responses are overdue. Quorum reads that have timed out without
     /// agreement are redirected to the shard owner.
@@ -254,6 +259,24 @@ internal sealed class Proposer
     /// <summary>Handles a replica's report that a value has expired according to the replica's clock.</summary>
     /// <returns>The state of the key, or null if the request was ignored.</returns>
     public KeyState? Expire(Key key) => ShouldHandleMaintenance(key, out var owner) ? owner.Expire(key) : null;
+
+    /// <summary>
+    /// Withdraws the overdue locks whose large commit is on its way to the replicas. They are reported again later. A fence would
+    /// time out behind the commit, and its retry would store the failed condition, which replicates the commit once more.
+    /// </summary>
+    public void SpareCommittingLocks()
+    {
+        if (Context.LockWaits.Overdue.Count > 0)
+            Context.LockWaits.Overdue.RemoveAll(IsCommitting);
+
+        bool IsCommitting(OverdueLock overdue)
+        {
+            var slot = TransactionKeys.ForSlot(overdue.Lock.Id.Slot);
+            var state = Context.Log.GetOwner(slot).FindLoaded(slot);
+            return state is { InFlight.Count: > 0, Latest.Value.Length: >= LargeRequestPacer.MinBytes }
+                && overdue.AgeMs < LockRenewals.MaxLockAgeMs;
+        }
+    }
 
     /// <summary>Records a ballot that another owner has announced or that the local replica has promised.</summary>
     public void ObserveBallot(int shard, Ballot ballot) => GetOwner(shard).ObserveBallot(ballot);

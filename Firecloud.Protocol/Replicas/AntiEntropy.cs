@@ -244,7 +244,7 @@ internal sealed class AntiEntropy(
         foreach (var key in request.Keys.Take(ReadBudget.MaxReads))
         {
             var stored = store.Get(key.Shard(configuration.Shards), key);
-            if (!stored.Record.Exists)
+            if (!stored.Record.Exists || IsLargeCommit(key, stored.Record))
                 continue;
             records.Add(new KeyedRecord(key, stored));
             bytes += Batching.SizeOf(key, stored.Record);
@@ -429,6 +429,10 @@ internal sealed class AntiEntropy(
         foreach (ref var missing in _missingRecords.AsSpan())
             missing = Math.Max(0, missing - 1);
     }
+
+    // A member that lacks a large commit is usually still receiving it from the owner, and the commit is removed soon afterwards.
+    private static bool IsLargeCommit(Key key, Record record) =>
+        record.Value?.Length > SizeLimits.MaxLogBytes && TransactionKeys.IsSlot(key.Span);
 
     // The replicas erase a shard that has moved away at different times, so they must not copy its records from each other.
     private bool IsStored(int shard) => configuration.Placement.Stores(shard);

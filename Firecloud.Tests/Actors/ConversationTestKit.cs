@@ -77,6 +77,9 @@ public abstract class ConversationTestKit : TestKit
 
     private protected PeerProbe Client { get; }
 
+    /// <summary>Gets or sets the members for which much data waits in the transport.</summary>
+    private protected MemberSet Congested { get; set; }
+
     /// <summary>Gets the index of the member on which the actor under test runs.</summary>
     private protected int LocalMember => _node.Self;
 
@@ -99,7 +102,10 @@ public abstract class ConversationTestKit : TestKit
                     MembershipActors[i].Ref,
                     ActorRefs.Nobody,
                     ActorRefs.Nobody
-                )),
+                )
+                {
+                    IsCongested = () => Congested.Contains(i),
+                }),
         ];
         _node.SetPeerResolver(_ => peers);
         _actor = ActorOfAsTestActorRef<TActor>(props(_node), Parent.Ref);
@@ -110,6 +116,8 @@ public abstract class ConversationTestKit : TestKit
         identities.ExpectMsg<ActorIdentity>(identity => identity.Subject is not null);
         SetReachable(0, 1, 2, 3);
     }
+
+    private protected Frame Encode(object message) => _node.Encode(message);
 
     /// <summary>Sends an unencoded message to the actor under test, as another actor on the same node would.</summary>
     private protected void SendLocal(object message, PeerProbe? from = null) => _actor.Tell(message, from?.Ref);

@@ -65,6 +65,25 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         Coordinators[Master].ExpectNoMsg();
     }
 
+    [Theory, InlineData(false, 1), InlineData(true, 0)]
+    public void Replica_does_not_compare_trees_with_a_member_whose_records_are_still_queued(bool isCongested, int responses)
+    {
+        Congested = isCongested ? [3] : [];
+
+        SendRemote(new TreeRequest(From: 3, Nonce: 1, Hashes: [0]), Replicas[3]);
+
+        Assert.Equal(responses, Replicas[3].TakeAll<object>().OfType<TreeResponse>().Count());
+    }
+
+    [Fact]
+    public void Frame_of_an_Accept_may_be_overtaken_but_not_that_of_a_gateway()
+    {
+        var accept = new ReplicaRequest(Master, 1, MasterBallot.Boot, [Accept(MasterBallot, sequence: 1, "v")]);
+        var put = new RequestBatch(1, 1, [Make.Request(1, Make.Put("v"))]);
+
+        Assert.Equal((true, false), (Encode(accept).MayBeOvertaken, Encode(put).MayBeOvertaken));
+    }
+
     [Fact]
     public void Read_from_another_node_does_not_invalidate_the_ballot_of_the_shard_owner()
     {

@@ -12,8 +12,8 @@ internal sealed class LockRenewals
     private const int RenewalFactor = 3;
     private const int MaxRenewalMs = 3000;
 
-    // By default, a competing script waits this long before it times out.
-    private const int MaxLockAgeMs = 30_000;
+    /// <summary>The age up to which a lock can outlast its timeout. By default, a competing script waits this long.</summary>
+    public const int MaxLockAgeMs = 30_000;
 
     private readonly Dictionary<TransactionId, long> _untilMs = [];
 

@@ -24,8 +24,13 @@ internal sealed class QuorumCallTable(
 )
 {
     private const int MaxBacklogRetransmitsPerTick = 100;
+    private const int MaxBacklogBytesPerTick = 1 << 20;
+
+    // An unfinished call may really be lost, so a link that stays congested postpones its retransmission only up to this age.
+    private const int MaxPostponementMs = 10_000;
 
     private readonly int _memberCount = configuration.Members.Count;
+    private readonly long[] _congestedMs = [.. Enumerable.Repeat(long.MinValue, Votes.MaxMembers)];
     private readonly Dictionary<ulong, QuorumCall> _calls = [];
     private readonly Queue<AcceptCall> _backlog = new();
     private long _backlogBytes;
@@ -166,6 +171,16 @@ internal sealed class QuorumCallTable(
         TrimBacklog();
     }
 
+    /// <summary>
+    /// Restarts the retransmission timeout for the members whose requests may still be waiting in the transport. A second copy
+    /// would only lengthen that queue.
+    /// </summary>
+    public void OnCongested(MemberSet members, long nowMs)
+    {
+        foreach (var member in members)
+            _congestedMs[member] = nowMs;
+    }
+
     /// <summary>Retransmits calls to the members that have not responded.</summary>
     /// <param name="members">The members to retransmit to.</param>
     /// <param name="sentUntilMs">The cutoff time. Calls that were last sent after this time are skipped.</param>
@@ -175,10 +190,14 @@ internal sealed class QuorumCallTable(
         // Always retransmit unfinished calls, because clients are waiting for them. Limit the rate for completed writes, which
         // only help a lagging member catch up. Otherwise, a member that returns after a long outage would slow down the cluster.
         var backlogCount = 0;
+        var backlogBytes = 0L;
+        var congested = MemberSet.Empty;
+        for (var member = 0; member < _memberCount; member++)
+            congested = _congestedMs[member] > sentUntilMs ? congested.With(member) : congested;
         foreach (var call in _calls.Values)
         {
-            // Allow for the transfer time, because retransmitting a large record would delay all other writes again.
-            var transferMs = call is AcceptCall ? SizeLimits.EstimateTransferMs(call.SizeInBytes) : 0;
+            // Allow for the transfer time, because a retransmission would send or fetch a large record again.
+            var transferMs = SizeLimits.EstimateTransferMs(call.SizeInBytes);
             if (Math.Max(call.SentMs + transferMs, call.BackoffEndMs) > sentUntilMs)
                 continue;
             // If a member has lost its state since it responded, its response no longer counts, so resend an unfinished call to
@@ -187,13 +206,16 @@ internal sealed class QuorumCallTable(
             var unresponsive = (members & call.Recipients) - responded;
             if (call is AcceptCall { IsDone: true, Record.Value: not null })
                 unresponsive -= droppingValues;
+            if (call.IsDone || NowMs - call.StartedMs < MaxPostponementMs)
+                unresponsive -= congested;
             if (unresponsive.IsEmpty)
                 continue;
             if (call is AcceptCall { IsInBacklog: true })
             {
                 backlogCount++;
-                if (backlogCount > MaxBacklogRetransmitsPerTick)
+                if (backlogCount > MaxBacklogRetransmitsPerTick || backlogBytes >= MaxBacklogBytesPerTick)
                     continue;
+                backlogBytes += call.SizeInBytes;
             }
             // The retransmission interval grows with the age of a call, because a slow member would otherwise receive ever more
             // duplicates.

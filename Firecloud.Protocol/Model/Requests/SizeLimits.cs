@@ -11,8 +11,12 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// <summary>The first protocol version whose processes accept a commit above <see cref="MaxRecordBytes"/>.</summary>
     public const byte LargeCommitsVersion = 10;
 
+    /// <summary>The upper bound of <see cref="MaxLoggedBytes"/>.</summary>
+    public const int MaxLogBytes = 2 << 20;
+
     /// <summary>Returns a conservative estimate of the time to replicate the given number of bytes, in milliseconds.</summary>
-    public static long EstimateTransferMs(long bytes) => bytes / (8 << 10);
+    /// <remarks>It allows for four copies at 100 Mbit/s: one to the owner, and three from the owner to the replicas.</remarks>
+    public static long EstimateTransferMs(long bytes) => 4 * (bytes / (8 << 10));
 
     /// <summary>Combines two sets of limits by taking the minimum of each limit.</summary>
     public static SizeLimits Min(SizeLimits left, SizeLimits right) =>
@@ -104,7 +108,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// Gets the maximum size of a commit that uses the commit log, in bytes. The limit is low, because a takeover rewrites the
     /// log before it serves any key.
     /// </summary>
-    internal long MaxLoggedBytes => Math.Min(MaxRecordBytes, 2 << 20);
+    internal long MaxLoggedBytes => Math.Min(MaxRecordBytes, MaxLogBytes);
 
     /// <summary>Gets the size above which a B+-tree node splits, in bytes.</summary>
     internal int PageBytes => Math.Clamp(MaxValueBytes / 4, 32, 3800);

@@ -353,6 +353,22 @@ public sealed class OwnerLockTests
         Assert.True(Observe(reader, locked, number: 3) is null or { Exists: false, HasExpired: false });
     }
 
+    [Theory]
+    [InlineData(3 << 20, false, 1000, 0), InlineData(3 << 20, true, 1000, 1)]
+    [InlineData(3 << 20, false, 30_000, 1), InlineData(100, false, 1000, 1)]
+    public void Overdue_lock_is_not_resolved_while_its_large_commit_is_in_flight(int bytes, bool isChosen, int nowMs, int overdue)
+    {
+        _owner.Run(1, Lock(Holder));
+        _owner.Submit(2, Operation.Put(new byte[bytes]), TransactionKeys.ForSlot(Holder));
+        _owner.DeliverAll(_ => isChosen);
+
+        _owner.Proposer.OnTick(nowMs);
+        _owner.Proposer.Expire(Make.Key);
+        _owner.Proposer.SpareCommittingLocks();
+
+        Assert.Equal(overdue, _owner.Proposer.Context.LockWaits.Overdue.Count);
+    }
+
     [Fact]
     public void New_owner_clears_a_transaction_lock_that_only_one_replica_has_stored()
     {

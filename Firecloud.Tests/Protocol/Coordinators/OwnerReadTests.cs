@@ -356,6 +356,25 @@ public class OwnerReadTests
         Assert.Equal(ReplyStatus.Done, owner.ReplyTo(1)?.Status);
     }
 
+    [Fact]
+    public void Owner_allows_for_the_transfer_of_a_large_record_before_it_repeats_a_Prepare()
+    {
+        var first = new OwnerHarness().BecomeOwner();
+        first.Run(1, Operation.Put(new byte[2 << 20]));
+        var owner = new OwnerHarness(first.Replicas, self: 1).BecomeOwner(above: first.Ballot);
+        owner.Submit(2, Operation.Get);
+        owner.Deliver(1);
+        owner.DropPendingMessages();
+
+        owner.Proposer.OnTick(1400);
+        owner.Flush();
+        Assert.Empty(owner.PendingFor(2));
+
+        owner.Proposer.OnTick(1600);
+        owner.Flush();
+        Assert.Equal(ReplicaOperation.Prepare, Assert.Single(owner.PendingFor(2)).Operation);
+    }
+
     private static (Ballot Ballot, string? Value) GetStored(Firecloud.Storage.MemoryRecordStore store)
     {
         var record = store.Get(0, Make.Key).Record;

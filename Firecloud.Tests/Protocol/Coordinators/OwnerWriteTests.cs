@@ -190,6 +190,43 @@ public class OwnerWriteTests
         Assert.Single(_owner.Replies);
     }
 
+    [Theory, InlineData(false, 3000, 5000), InlineData(false, 20_000, 11_000), InlineData(true, 20_000, 20_500)]
+    public void Owner_postpones_a_retransmission_over_a_congested_link(bool isChosen, int congestedUntilMs, int expectedMs)
+    {
+        var nowMs = 1000;
+        _owner.Proposer.OnTick(nowMs);
+        _owner.Submit(1, Make.Put("v"));
+        _owner.Deliver(isChosen ? [0, 1, 2] : [0]);
+        _owner.DropPendingMessages();
+
+        while (_owner.PendingFor(3).Count == 0 && nowMs < 60_000)
+        {
+            nowMs += 100;
+            _owner.Proposer.OnCongested(nowMs <= congestedUntilMs ? [3] : [], nowMs);
+            _owner.Proposer.OnTick(nowMs);
+            _owner.Flush();
+        }
+
+        Assert.Equal(expectedMs, nowMs);
+    }
+
+    [Fact]
+    public void Owner_retransmits_about_one_mebibyte_of_missed_writes_at_a_time()
+    {
+        _owner.Proposer.SetReachable([0, 1, 2]);
+        for (var i = 1ul; i <= 10; i++)
+        {
+            _owner.Submit(i, Operation.Put(new byte[400_000]), new Key($"k{i}"));
+            _owner.Deliver(0, 1, 2);
+        }
+        _owner.DropPendingMessages();
+
+        _owner.Proposer.SetReachable([0, 1, 2, 3]);
+        _owner.Flush();
+
+        Assert.Equal(3, _owner.PendingFor(3).Count);
+    }
+
     [Fact]
     public void Owner_retransmits_missed_writes_immediately_when_a_member_becomes_reachable()
     {

@@ -161,7 +161,7 @@ public class GatewayAttemptTests
     public void Gateway_delays_the_retry_of_a_large_request_by_its_transfer_time()
     {
         _bench.AnnounceBallot();
-        _bench.Submit(Operation.Put(new byte[8 << 20]));
+        _bench.Submit(Operation.Put(new byte[2 << 20]));
         _bench.TakeSingleRequest();
 
         _bench.AdvanceTime(2000);

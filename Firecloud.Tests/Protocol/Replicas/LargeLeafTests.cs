@@ -1,6 +1,7 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -109,6 +110,17 @@ public class LargeLeafTests
     {
         var response = AntiEntropy.OnRequest(new RecordsRequest(0, Nonce: 1, [.. Keys.Select(ReplicaGroup.KeyOf)]));
         Assert.Equal(Keys[..ReadBudget.MaxReads].Select(ReplicaGroup.KeyOf), response.Records.Select(record => record.Key));
+    }
+
+    [Theory, InlineData(true, 3 << 20, 0), InlineData(true, 1000, 1), InlineData(false, 3 << 20, 1)]
+    public void AntiEntropy_does_not_send_a_large_commit(bool isSlot, int bytes, int records)
+    {
+        var key = isSlot ? TransactionKeys.ForSlot(1) : Make.Key;
+        var store = new MemoryRecordStore(shards: 1, 4);
+        store.StoreRecord(0, key, new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1), new string('x', bytes)), false));
+        var responder = new AntiEntropy(Make.Configuration(), 0, store, new AntiEntropyLimits(1000, 60, 48 << 10), new Random(0));
+
+        Assert.Equal(records, responder.OnRequest(new RecordsRequest(1, Nonce: 1, [key])).Records.Count);
     }
 
     [Fact]
