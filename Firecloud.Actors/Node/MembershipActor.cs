@@ -243,7 +243,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         if (_problems[_node.Self] == HealthProblem.Shutdown)
             return;
         var others = (_reachability.Reachable & _bootstrap.VotingMembers).Without(_node.Self);
-        _health.Update(_healthSampler.Take(), others, _node.Configuration.Votes, NowMs);
+        var sample = _healthSampler.Take() with { IsCongested = !(_node.CongestedMembers & others).IsEmpty };
+        _health.Update(sample, others, _node.Configuration.Votes, NowMs);
         _node.Counters.HealthDescription = _health.Description ?? _node.Counters.HealthDescription;
         if (_health.Problem == _problems[_node.Self])
             return;

@@ -29,6 +29,9 @@ internal readonly record struct HealthSample
     /// <summary>Gets a value indicating whether the process used about one core or more.</summary>
     public bool IsBusy { get; init; }
 
+    /// <summary>Gets a value indicating whether so much data waits to be sent that it delays the heartbeats.</summary>
+    public bool IsCongested { get; init; }
+
     public bool IsDiskStalled { get; init; }
 
     /// <summary>Gets how far the wall clock is ahead of the cluster time, or behind it if negative, in milliseconds.</summary>
@@ -92,7 +95,8 @@ internal sealed class HealthMonitor(HealthLimits limits)
         _pause.Add(sample.PauseMs);
         _busy.Add(sample.IsBusy ? 1 : 0);
         var nearestMs = others.IsEmpty ? 0 : others.Min(member => _peers[member].RoundTripMs);
-        _roundTrip.Add(nearestMs);
+        // The node's own data would delay the heartbeats of any other owner too.
+        _roundTrip.Add(sample.IsCongested ? Math.Min(nearestMs, _roundTrip.Value) : nearestMs);
         _hasSlowRoundTrip = IsMuchLonger(nearestMs, _roundTrip.Value);
 
         var (symptom, description) = FindSymptom(sample, others, votes);

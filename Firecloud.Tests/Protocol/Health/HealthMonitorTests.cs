@@ -55,6 +55,16 @@ public sealed class HealthMonitorTests
     }
 
     [Fact]
+    public void Monitor_ignores_round_trips_while_queued_data_delays_them()
+    {
+        Run(Healthy, 2000);
+        _roundTripMs = 500;
+        Assert.Equal(HealthProblem.None, Run(Healthy with { IsCongested = true }, 10_000));
+        Assert.Equal(2, _monitor.Delays.RoundTripMs);
+        Assert.Equal(HealthProblem.SlowNetwork, Run(Healthy, 4000));
+    }
+
+    [Fact]
     public void Monitor_doubles_the_recovery_time_after_each_relapse()
     {
         foreach (var recoveryMs in (int[])[5000, 10_000, 20_000])
