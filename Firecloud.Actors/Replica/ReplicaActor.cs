@@ -32,6 +32,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
@@ -66,6 +67,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     );
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
+    private MemberSet _voting;
     private bool _hasFailed;
     private bool _isFlushScheduled;
     private long _lastSyncMs;
@@ -195,16 +197,23 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     {
         var isHandled =
             _node.TryDecode(frame, out var message)
-            && (IsPrematureComparison(message) || _replica.TryHandle(message) || _transfers.TryHandle(message, Sender, frame));
+            && (IsPrematureRepair(message) || _replica.TryHandle(message) || _transfers.TryHandle(message, Sender, frame));
         _reporter.CountFrame(message, isHandled);
         if (message is ReplicaRequest request)
             RecordUse(request);
         frame.Release();
     }
 
-    // The member would find that it lacks the records that are still queued for it, and fetch them a second time. Without a
-    // response, it compares with the next member.
-    private bool IsPrematureComparison(object message) => message is TreeRequest tree && _node.Peers[tree.From].IsCongested();
+    // A comparison would make a member fetch the records that are still queued for it. A repair pass repeats its request until
+    // a large page has arrived, and each response would be another copy. A recovery is never delayed.
+    private bool IsPrematureRepair(object message) =>
+        message switch
+        {
+            TreeRequest tree => _node.Peers[tree.From].IsCongested(),
+            RangePageRequest { Reader: PageReader.Replica } page => _voting.Contains(page.From)
+                && _node.Peers[page.From].IsSendingLargeFrame(),
+            _ => false,
+        };
 
     // Marks newly written cache entries as recently used. Otherwise, the evictor could delete a new entry before the access
     // report from another member arrives.
@@ -351,6 +360,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         var isForThisStoreAndEpoch = membership.StoreId == _store.Identity.Id && membership.Epoch == _replica.Epoch;
         if (!isForThisStoreAndEpoch)
             return;
+        _voting = membership.Voting;
         var view = new ReplicaView(membership.State, membership.Reachable, membership.Voting, membership.Full)
         {
             ClusterId = membership.ClusterId,

@@ -36,6 +36,9 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
     /// <summary>Gets a function that returns <see cref="FrameRef.IsCongested"/> for the member.</summary>
     public Func<bool> IsCongested { get; init; } = () => Replica is FrameRef { IsCongested: true };
 
+    /// <summary>Gets a function that returns <see cref="FrameRef.IsSendingLargeFrame"/> for the member.</summary>
+    public Func<bool> IsSendingLargeFrame { get; init; } = () => Replica is FrameRef { IsSendingLargeFrame: true };
+
     /// <summary>The placeholder for an unused position in the member list.</summary>
     public static readonly Peer Vacant = new(
         ActorRefs.Nobody,

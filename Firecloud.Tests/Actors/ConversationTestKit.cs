@@ -77,7 +77,7 @@ public abstract class ConversationTestKit : TestKit
 
     private protected PeerProbe Client { get; }
 
-    /// <summary>Gets or sets the members for which much data waits in the transport.</summary>
+    /// <summary>Gets or sets the members for which a large frame waits in the transport.</summary>
     private protected MemberSet Congested { get; set; }
 
     /// <summary>Gets the index of the member on which the actor under test runs.</summary>
@@ -105,6 +105,7 @@ public abstract class ConversationTestKit : TestKit
                 )
                 {
                     IsCongested = () => Congested.Contains(i),
+                    IsSendingLargeFrame = () => Congested.Contains(i),
                 }),
         ];
         _node.SetPeerResolver(_ => peers);

@@ -75,6 +75,23 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         Assert.Equal(responses, Replicas[3].TakeAll<object>().OfType<TreeResponse>().Count());
     }
 
+    [Theory, InlineData(false, true, 1), InlineData(true, true, 0), InlineData(true, false, 1)]
+    public void Large_frame_in_transit_postpones_the_pages_of_a_repair_but_not_of_a_recovery(
+        bool isSending,
+        bool isVoting,
+        int pages
+    )
+    {
+        Congested = isSending ? [3] : [];
+        SetReachable(isVoting ? [0, 1, 2, 3] : [0, 1, 2]);
+        var request = new RangePageRequest(From: 3, Nonce: 1, KeyInterval.All, IsReverse: false, 10, RangePageContent.Records);
+
+        SendRemote(request with { Reader = PageReader.Replica }, Replicas[3]);
+        Advance(100);
+
+        Assert.Equal(pages, Replicas[3].TakeAll<object>().OfType<RangePage>().Count());
+    }
+
     [Fact]
     public void Frame_of_an_Accept_may_be_overtaken_but_not_that_of_a_gateway()
     {

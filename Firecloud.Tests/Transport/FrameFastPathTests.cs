@@ -108,7 +108,7 @@ public sealed class FrameFastPathTests
 
         recorder.Tell(new Frame(new byte[LargeBytes]) { MayBeOvertaken = mayBeOvertaken }, ActorRefs.NoSender);
         recorder.Tell(new Frame(new byte[1]), ActorRefs.NoSender);
-        Assert.True(recorder.IsCongested);
+        Assert.Equal((true, isOvertaken), (recorder.IsCongested, recorder.IsSendingLargeFrame));
         await a.SetFault(b, null);
 
         await Polling.UntilAsync(() => b.Received.Count == 2, "the frames");

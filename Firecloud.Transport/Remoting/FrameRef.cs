@@ -26,6 +26,9 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
     /// <summary>Gets whether so much data waits for the actor's node that its responses may be late.</summary>
     public bool IsCongested => fastPath.FindHandle(actor.Path.Address) is { QueuedBytes: >= CongestedBytes };
 
+    /// <summary>Gets whether a frame for the actor's node is being sent in fragments.</summary>
+    public bool IsSendingLargeFrame => fastPath.FindHandle(actor.Path.Address) is { HasBackground: true };
+
     /// <summary>Returns the UTF-8 path of a remote actor in the format that Akka's envelope uses.</summary>
     public static byte[] GetRecipientPath(IActorRef remote) => Encoding.UTF8.GetBytes(remote.Path.ToSerializationFormat());
 

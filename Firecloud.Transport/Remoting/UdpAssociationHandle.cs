@@ -126,6 +126,9 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <inheritdoc cref="StreamSender.QueuedBytes"/>
     public long QueuedBytes => _association.Sender.QueuedBytes;
 
+    /// <inheritdoc cref="StreamSender.HasBackground"/>
+    public bool HasBackground => _association.Sender.HasBackground;
+
     /// <summary>Sends a message from the calling thread, bypassing Akka.Remote.</summary>
     /// <param name="message">A message created by <see cref="FrameEnvelope.Write"/>.</param>
     /// <param name="mayBeOvertaken">True if later messages may arrive before this one.</param>

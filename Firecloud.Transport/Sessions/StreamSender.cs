@@ -85,7 +85,10 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     public bool HasData =>
         _lost.Count > 0 || ((_nextOffset < _endOffset || HasPending) && _nextOffset < _ackedOffset + windowBytes);
 
-    private bool HasPending => !_pending.IsEmpty || !_backgroundRest.IsEmpty || _background is { IsEmpty: false };
+    /// <summary>Gets whether a background message has unsent fragments. Any thread may read this property as a hint.</summary>
+    public bool HasBackground => !_backgroundRest.IsEmpty || _background is { IsEmpty: false };
+
+    private bool HasPending => !_pending.IsEmpty || HasBackground;
 
     /// <summary>Queues a message. This method is thread-safe and does not block.</summary>
     /// <param name="message">The message, which must not be modified afterwards.</param>
