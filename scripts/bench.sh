@@ -16,8 +16,8 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
   bulk [COMMIT]     compare recovery, repair, shard moves, backup, restore and expiration with that commit and etcd
   abuse             measure a second user's latency under each known attack
 
-Other suites: overload, latency, transactions, growth, ranges, scripts, collections, streams, cells, watch, locks,
-telemetry, idle, loss, transport, store.
+Other suites: overload, latency, transactions, growth, ranges, scripts, collections, streams, cells, commits, watch,
+locks, telemetry, idle, loss, transport, store.
 'scripts/bench.sh SUITE --help' describes a suite and lists its rows and options. Run benchmarks on an otherwise idle machine.
 TEXT
 }
@@ -59,7 +59,7 @@ if [[ "$1" == watch ]]; then export DOTNET_TieredCompilation=0 DOTNET_ReadyToRun
 if [[ "$1" == cells ]]; then export DOTNET_TieredCompilation=0 DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0; fi
 bench=(dotnet testing/Firecloud.Bench/bin/Release/net10.0/Firecloud.Bench.dll "$@")
 mtu=
-if [[ "$1" == cells ]]; then mtu=1500; fi
+if [[ "$1" == cells || "$1" == commits ]]; then mtu=1500; fi
 if [[ " $* " =~ \ --mtu[\ =]([0-9]+)\  ]]; then mtu="${BASH_REMATCH[1]}"; fi
 if [[ -n "$mtu" ]]; then
     exec unshare --map-root-user --net sh -c "ip link set lo mtu $mtu up && exec \"\$@\"" sh "${bench[@]}"

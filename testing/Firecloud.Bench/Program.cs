@@ -32,6 +32,7 @@ Suite[] suites =
     CollectionsBench.Suite,
     StreamsBench.Suite,
     CellsBench.Suite,
+    CommitsBench.Suite,
     WatchBench.Suite,
     LocksBench.Suite,
     OverheadBench.Telemetry,

@@ -14,11 +14,11 @@ internal static partial class LimitedLinks
     public const int BytesPerSecond = 250_000;
 
     private const int Mtu = 1500;
-    private const int BurstBytes = 2 * Mtu;
+    private const int MinBurstBytes = 2 * Mtu;
+    private const int BurstMs = 5;
 
-    // Limit each queue to 150 ms of traffic. With seconds of queuing delay, retransmissions alone would saturate such a slow
-    // link.
-    private const int QueueBytes = BytesPerSecond * 150 / 1000;
+    // Limit each queue to this much traffic. With seconds of queuing delay, retransmissions alone would saturate a slow link.
+    private const int QueueMs = 150;
 
     public static string GetHost(int node) => $"127.0.1.{node + 1}";
 
@@ -28,17 +28,18 @@ internal static partial class LimitedLinks
     {
         var loopback = NetworkInterface.GetAllNetworkInterfaces().Single(each => each.Name == "lo");
         if (loopback.GetIPProperties().GetIPv4Properties().Mtu != Mtu)
-            throw new SetupException("This suite needs its own network namespace. Start it with 'scripts/bench.sh cells'.");
+            throw new SetupException("This suite needs its own network namespace. Start it with scripts/bench.sh.");
         // Disable segmentation offload. Otherwise, TCP would pass up to 64 KiB through the rate limiter as one packet.
         await RunAsync("ip", ["link set lo gso_max_segs 1"]);
         await RunAsync("tc", ["qdisc replace dev lo root handle 2: pfifo"]);
     }
 
-    /// <summary>
-    /// Applies the rate limit to the first <paramref name="nodes"/> nodes. Call <see cref="ResetAsync"/> before this method.
-    /// </summary>
-    public static Task LimitAsync(int nodes) =>
-        RunAsync("tc", ["qdisc replace dev lo root handle 1: htb", .. Enumerable.Range(0, nodes).SelectMany(DescribeLink)]);
+    /// <summary>Limits the rate of the first <paramref name="nodes"/> nodes. Call <see cref="ResetAsync"/> first.</summary>
+    public static Task LimitAsync(int nodes, int bytesPerSecond = BytesPerSecond)
+    {
+        var links = Enumerable.Range(0, nodes).SelectMany(node => DescribeLink(node, bytesPerSecond));
+        return RunAsync("tc", ["qdisc replace dev lo root handle 1: htb", .. links]);
+    }
 
     /// <summary>Returns the number of bytes that each link has sent. The order is the same in every call.</summary>
     public static async Task<long[]> ReadSentBytesAsync()
@@ -52,13 +53,14 @@ internal static partial class LimitedLinks
         ];
     }
 
-    private static string[] DescribeLink(int node)
+    private static string[] DescribeLink(int node, int bytesPerSecond)
     {
         var link = $"1:{node + 1}";
+        var burstBytes = Math.Max(MinBurstBytes, bytesPerSecond / 1000 * BurstMs);
         return
         [
-            $"class add dev lo parent 1: classid {link} htb rate {BytesPerSecond}bps burst {BurstBytes} cburst {BurstBytes}",
-            $"qdisc add dev lo parent {link} bfifo limit {QueueBytes}",
+            $"class add dev lo parent 1: classid {link} htb rate {bytesPerSecond}bps burst {burstBytes} cburst {burstBytes}",
+            $"qdisc add dev lo parent {link} bfifo limit {bytesPerSecond / 1000 * QueueMs}",
             $"filter add dev lo parent 1: protocol ip prio 1 u32 match ip src {GetHost(node)} flowid {link}",
         ];
     }
