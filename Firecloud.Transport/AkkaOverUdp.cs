@@ -5,6 +5,7 @@ using Akka.Configuration;
 using Akka.Event;
 using Akka.Remote;
 using Firecloud.Transport.Links;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 
@@ -52,6 +53,8 @@ public static partial class AkkaOverUdp
     }
 
     // Associations that fail for another reason, such as a version mismatch or an unknown host name, are still logged.
-    [GeneratedRegex("Disassociated|Removing receive buffers|Failed to associate .*" + PeerEventPublisher.NoResponseRemedy)]
+    [GeneratedRegex(
+        $"Disassociated|Removing receive buffers|{GateOpener.LogPattern}|Failed to associate .*{PeerEventPublisher.NoResponseRemedy}"
+    )]
     private static partial Regex OutageMessage();
 }

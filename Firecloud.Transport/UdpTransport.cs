@@ -173,6 +173,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
             );
         }
         _node = node;
+        ((ExtendedActorSystem)System).SystemActorOf(Props.Create<GateOpener>());
         var listener = new TaskCompletionSource<IAssociationEventListener>();
         _ = listener.Task.ContinueWith(
             ready => node.Listener = ready.Result,

@@ -1,8 +1,10 @@
 // Tests real actor systems with packet loss, duplication, reordering and partitions injected below the session layer.
 using Akka.Actor;
 using Akka.Remote;
+using Firecloud.Tests.Cluster;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Management;
+using Firecloud.Transport.Timing;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -72,6 +74,24 @@ public class FaultTests(ITestOutputHelper output)
         await restarted.AskUntilResponse(survivor);
 
         int CountAssociations() => survivor.GetPeerStatistics(restarted).Result.Associations;
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task System_reconnects_to_a_failed_peer_when_its_wall_clock_is_set_back()
+    {
+        // Akka reads the real clock, so a long gate imitates one whose deadline has moved into the future.
+        await using var system = UdpSystem.Start(hocon: "akka.remote.retry-gate-closed-for = 1 h");
+        var clock = new ManualWallClock();
+        var port = FreePorts.Udp(1)[0];
+        var failures = system.Subscribe(typeof(DisassociatedEvent));
+        system.System.ActorSelection($"{system.Address.WithPort(port)}/user/echo").Tell("lost");
+        await Polling.UntilAsync(() => !failures.IsEmpty, "the association fails");
+        await using var peer = UdpSystem.Start(port);
+
+        clock.NowMs -= 3_600_000;
+        ((SleepingScheduler)system.System.Scheduler).Time = clock;
+
+        await system.AskUntilResponse(peer);
     }
 
     [Fact]
