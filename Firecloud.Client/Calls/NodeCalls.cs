@@ -13,6 +13,7 @@ namespace Firecloud.Client.Calls;
 internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOptions options)
 {
     private static readonly TimeSpan DiscoveryRetryDelay = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan FirstRepeatDelay = TimeSpan.FromMilliseconds(250);
 
     /// <summary>
     /// Gets the addresses (host:port) of the current members, with healthy members first. Until a node has responded, the list
@@ -152,6 +153,59 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         {
             var receiver = RemoteActors.Resolve(system, options.NodeSystemName, target, $"user/{ActorNames.Node}/{name}");
             responses.Add(RemoteActors.AskAsync(receiver, codec.Encode(request), codec.Decode, timeout, cancellationToken));
+        }
+    }
+
+    /// <summary>Returns the state of the transport's link to a member, and a task that completes when it changes.</summary>
+    /// <param name="node">The member's own address (host:port). The client must have connected.</param>
+    public (bool IsUp, Task Changed) GetLink(string node)
+    {
+#pragma warning disable RS0030 // The actor system has started, because the client has connected.
+        var system = (ExtendedActorSystem)connection.SystemTask.Result;
+#pragma warning restore RS0030
+        var member = ClientSystem.ParseAddresses([node])[0];
+        var address = new Address($"akka.{UdpTransport.Scheme}", options.NodeSystemName, member.Host, member.Port);
+        var peers = PeerDirectory.For(system);
+        var changed = peers.WhenReachabilityChanges(address);
+        return (peers.IsReachable(address) || address == system.Provider.DefaultAddress, changed);
+    }
+
+    /// <summary>
+    /// Sends a watch request to a member, and repeats it whenever the request or its response may have been lost. The repetitions
+    /// continue at growing intervals, because the member can notice the return of a link later than the client.
+    /// </summary>
+    /// <param name="node">The member's own address (host:port).</param>
+    /// <param name="request">The request.</param>
+    /// <param name="isLongPoll">True if a slow response is normal, so that only a link failure causes a repetition.</param>
+    /// <param name="timeout">The time to wait for a response, measured from the first request.</param>
+    /// <param name="stop">A token that cancels the request.</param>
+    /// <exception cref="FirecloudException">The node did not respond in time, or its response cannot be decoded.</exception>
+    public async Task<object> WatchAsync(
+        string node,
+        WatchRequest request,
+        bool isLongPoll,
+        TimeSpan timeout,
+        CancellationToken stop = default
+    )
+    {
+        using var ended = CancellationTokenSource.CreateLinkedTokenSource(stop);
+        List<Task<object>> responses = [];
+        var delay = isLongPoll ? Timeout.InfiniteTimeSpan : 2 * FirstRepeatDelay;
+        while (true)
+        {
+            var (isUp, changed) = GetLink(node);
+            if (isUp || responses.Count == 0)
+                responses.Add(RequestAsync(node, ActorNames.Clients, request, timeout, ended.Token));
+            Task next = Task.WhenAny([.. responses, changed]);
+            await next.WaitAsync(delay, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (responses.Find(each => each.IsCompleted) is { } response)
+            {
+                responses.Remove(response);
+                responses.ForEach(other => other.Abandon());
+                await ended.CancelAsync().ConfigureAwait(false);
+                return await response.ConfigureAwait(false);
+            }
+            delay = changed.IsCompleted ? FirstRepeatDelay : 2 * delay;
         }
     }
 

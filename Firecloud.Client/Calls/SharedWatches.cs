@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using Firecloud.Protocol.Messages;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Calls;
 
@@ -25,12 +24,18 @@ internal sealed class SharedWatches(NodeCalls nodes)
     /// Sends a watch request to a node. If another watch is already waiting for the same changes from that node, both watches
     /// share one request.
     /// </summary>
-    /// <inheritdoc cref="NodeCalls.RequestAsync"/>
-    public async Task<object> RequestAsync(string node, WatchRequest request, TimeSpan timeout, CancellationToken stop)
+    /// <inheritdoc cref="NodeCalls.WatchAsync"/>
+    public async Task<object> RequestAsync(
+        string node,
+        WatchRequest request,
+        bool isLongPoll,
+        TimeSpan timeout,
+        CancellationToken stop
+    )
     {
         if (request.Channel != 0)
         {
-            var response = await GetOrStartRequest(node, request, timeout, out var isInitiator)
+            var response = await GetOrStartRequest(node, request, isLongPoll, timeout, out var isInitiator)
                 .WaitAsync(stop)
                 .ConfigureAwait(false);
             // A response that opens a new watch channel depends on the sender's resume token, so it cannot be shared. In that
@@ -38,10 +43,16 @@ internal sealed class SharedWatches(NodeCalls nodes)
             if (isInitiator || response is not WatchResponse { IsNewChannel: true })
                 return response;
         }
-        return await nodes.RequestAsync(node, ActorNames.Clients, request, timeout, stop).ConfigureAwait(false);
+        return await nodes.WatchAsync(node, request, isLongPoll, timeout, stop).ConfigureAwait(false);
     }
 
-    private Task<object> GetOrStartRequest(string node, WatchRequest request, TimeSpan timeout, out bool isInitiator)
+    private Task<object> GetOrStartRequest(
+        string node,
+        WatchRequest request,
+        bool isLongPoll,
+        TimeSpan timeout,
+        out bool isInitiator
+    )
     {
         var requestKey = (node, request.Channel, request.After);
         lock (_inFlightRequests)
@@ -59,7 +70,7 @@ internal sealed class SharedWatches(NodeCalls nodes)
         {
             try
             {
-                return await nodes.RequestAsync(node, ActorNames.Clients, request, timeout).ConfigureAwait(false);
+                return await nodes.WatchAsync(node, request, isLongPoll, timeout).ConfigureAwait(false);
             }
             finally
             {

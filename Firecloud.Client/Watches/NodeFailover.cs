@@ -47,30 +47,51 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
     /// <exception cref="FirecloudException">The client was closed, or it lacks the rights for the watch.</exception>
     public async Task<WatchResponse> RequestAsync(WatchRequest request, CancellationToken stop)
     {
-        // The current node's request is not hedged, because it is a long poll, so a slow response does not indicate a failure.
-        if (_node is { } node && store.Nodes.Map?.FindCell(cell)?.Members.Any(member => $"{member}" == node) != false)
-        {
-            if (await TryReceiveAsync(node, () => SendAsync(node, request, stop), stop).ConfigureAwait(false) is { } response)
-                return response;
-        }
-        return await FindNodeAsync(request, stop).ConfigureAwait(false);
+        if (!store.IsOpen || _node is not { } node || !IsMember(node))
+            return await FindNodeAsync(request, [], stop).ConfigureAwait(false);
+        var poll = store.Watches.RequestAsync(node, request, isLongPoll: true, attemptTimeout, stop);
+        await WaitWhileLinkIsUpAsync(node, poll).ConfigureAwait(false);
+        if (!poll.IsCompleted || !store.IsOpen)
+            return await FindNodeAsync(request, [(node, poll)], stop).ConfigureAwait(false);
+        return await TryReceiveAsync(node, () => poll, stop).ConfigureAwait(false)
+            ?? await FindNodeAsync(request, [], stop).ConfigureAwait(false);
     }
 
     /// <summary>Requests the current cluster map from the node that sent the last response.</summary>
     public void RefreshMap() => store.Nodes.RefreshMap(_node!);
 
-    // Sends hedged requests, so that a request that was lost on a failed link does not delay the watch until its timeout.
-    private async Task<WatchResponse> FindNodeAsync(WatchRequest request, CancellationToken stop)
+    private bool IsMember(string node) => store.Nodes.Map?.FindCell(cell)?.Members.Any(member => $"{member}" == node) != false;
+
+    // A slow response to a long poll does not indicate a failure. The poll is hedged only if its link fails and stays down.
+    private async Task WaitWhileLinkIsUpAsync(string node, Task poll)
+    {
+        while (!poll.IsCompleted)
+        {
+            var (isUp, changed) = store.Nodes.GetLink(node);
+            Task next = Task.WhenAny(poll, changed);
+            await next.WaitAsync(TimeSpan.FromMilliseconds(isUp ? Timeout.Infinite : HedgeDelayMs))
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (!next.IsCompleted)
+                return;
+        }
+    }
+
+    // Sends hedged requests, so that a node that does not respond does not delay the watch until the request's timeout.
+    private async Task<WatchResponse> FindNodeAsync(
+        WatchRequest request,
+        List<(string Node, Task<object> Response)> pending,
+        CancellationToken stop
+    )
     {
         var call = new MemberCall<string>(HedgeDelayMs, HedgeDelayMs);
-        List<(string Node, Task<object> Response)> pending = [];
         try
         {
             while (store.IsOpen)
             {
-                if (call.TakeNext(GetNodes(), call.IsPending, NowMs) is { } next)
-                    pending.Add((next, SendAsync(next, request, stop)));
-                if (call.Asked.Count == 0)
+                var nodes = GetNodes();
+                if (call.TakeNext(nodes, node => pending.Exists(p => p.Node == node), NowMs) is { } next)
+                    pending.Add((next, store.Watches.RequestAsync(next, request, isLongPoll: false, attemptTimeout, stop)));
+                if (nodes.Count == 0)
                     LastError = $"No member of cell {cell} is responding.";
                 await Task.WhenAny([.. pending.Select(p => p.Response), Task.Delay(RetryDelayMs, stop)]).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();
@@ -92,11 +113,14 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
 
     // The member list is read again each time, so that a long-running watch follows membership changes. The node that has just
     // failed comes last.
-    private IReadOnlyList<string> GetNodes() =>
-        [.. store.Nodes.GetContacts(cell).OrderBy(node => node == _node).ThenBy(node => node != store.Nodes.PreferredNode)];
-
-    private Task<object> SendAsync(string node, WatchRequest request, CancellationToken stop) =>
-        store.Watches.RequestAsync(node, request, attemptTimeout, stop);
+    private List<string> GetNodes() =>
+        [
+            .. store
+                .Nodes.GetContacts(cell)
+                .Where(node => store.Nodes.GetLink(node).IsUp)
+                .OrderBy(node => node == _node)
+                .ThenBy(node => node != store.Nodes.PreferredNode),
+        ];
 
     private async Task<WatchResponse?> TryReceiveAsync(string node, Func<Task<object>> attempt, CancellationToken stop)
     {

@@ -42,27 +42,27 @@ internal static class WatchReads
             };
 
     /// <summary>
-    /// Requests the cluster's ID from a node, and retries indefinitely. The ID that the client has cached is not sufficient,
-    /// because a watch may reach a recreated cluster before the client has noticed the change.
+    /// Asks one node after another for the cluster's ID until any of them responds. The ID that the client has cached is not
+    /// sufficient, because a watch may reach a recreated cluster before the client has noticed the change.
     /// </summary>
-    public static async Task<ulong> ReadClusterIdAsync(StoreOperations store, CancellationToken stop)
+    public static async Task<ulong> ReadClusterIdAsync(StoreOperations store, TimeSpan attemptTimeout, CancellationToken stop)
     {
-        for (var attempt = 0; ; attempt++)
+        var clusterId = new TaskCompletionSource<ulong>(TaskCreationOptions.RunContinuationsAsynchronously);
+        for (var attempt = 0; !clusterId.Task.IsCompleted; attempt++)
         {
+            stop.ThrowIfCancellationRequested();
             store.ThrowIfClosed();
             var contacts = store.Nodes.Contacts;
-            var node = contacts[attempt % contacts.Count];
-            try
-            {
-                var call = store.Nodes.RequestAsync(node, ActorNames.Clients, new ConfigurationRequest(), AttemptTimeout, stop);
-                if (await call.ConfigureAwait(false) is ConfigurationReply { ClusterId: not 0 } reply)
-                    return reply.Configuration.GetClusterId(reply.ClusterId);
-            }
-            catch (FirecloudRefusedException)
-            {
-                // The next node may respond.
-            }
-            await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+            AskAsync(contacts[attempt % contacts.Count]).Abandon();
+            await ((Task)clusterId.Task).WaitAsync(RetryDelay, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+        return await clusterId.Task.ConfigureAwait(false);
+
+        async Task AskAsync(string node)
+        {
+            var call = store.Nodes.RequestAsync(node, ActorNames.Clients, new ConfigurationRequest(), attemptTimeout, stop);
+            if (await call.ConfigureAwait(false) is ConfigurationReply { ClusterId: not 0 } reply)
+                clusterId.TrySetResult(reply.Configuration.GetClusterId(reply.ClusterId));
         }
     }
 

@@ -1,9 +1,14 @@
 // Tests watches through the client. Even if nodes fail, a watcher must receive every change or be notified that it missed some.
 using System.Collections.Concurrent;
+using System.Net;
+using System.Net.Sockets;
+using Akka.Actor;
 using Firecloud.Client;
 using Firecloud.Client.Watches;
 using Firecloud.Protocol.Messages;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -98,6 +103,53 @@ public sealed class WatchTests
         using var stop = new CancellationTokenSource(TimeSpan.FromSeconds(30));
         var response = await failover.RequestAsync(new WatchRequest([], Channel: 0, After: 0, Token: null), stop.Token);
         Assert.True(response.IsNewChannel);
+    }
+
+    [Theory, Trait("Category", "Extended")]
+    [InlineData(1, false), InlineData(1, true), InlineData(3, true)]
+    public async Task Watch_resumes_before_a_lost_request_times_out_when_any_link_is_up(int members, bool hasStarted)
+    {
+        await using var cluster = await InProcessCluster.StartAsync([.. Enumerable.Repeat(1, members)]);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+        var system = await client.Operations.Connection.SystemTask;
+        var failover = new NodeFailover(client.Operations, cell: 0, attemptTimeout: TimeSpan.FromHours(1));
+        using var stop = new CancellationTokenSource(Polling.Timeout);
+        var request = new WatchRequest([], Channel: 0, After: 0, Token: null);
+        if (hasStarted)
+        {
+            var start = await failover.RequestAsync(request, stop.Token);
+            request = request with { Channel = start.Channel, After = start.UpTo, Token = start.Token };
+        }
+        var node = new Address(
+            "akka.udp",
+            "firecloud",
+            "127.0.0.1",
+            GetPort(client.Nodes.PreferredNode ?? cluster.GetEndpoint(0))
+        );
+        await UdpTransport.Manage(system, new SetLinkFault(node, LinkFault.Partition));
+        await Polling.UntilAsync(() => !PeerDirectory.For(system).IsReachable(node));
+
+        var response = failover.RequestAsync(request, stop.Token);
+        await cluster.PutAsync(0, "key", "value");
+        await Polling.UntilIncreasedAsync(CountDropped, 3);
+        if (members == 1)
+            await UdpTransport.Manage(system, new SetLinkFault(node, null));
+
+        Assert.NotEqual(0UL, (await response).Channel);
+
+        static int GetPort(string address) => IPEndPoint.Parse(address).Port;
+
+        long CountDropped() => UdpTransport.GetStatisticsAsync(system).Result!.Peers.Sum(peer => peer.MessagesDropped);
+    }
+
+    [Fact]
+    public async Task ReadClusterId_asks_the_next_node_before_a_request_times_out()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        using var silent = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        await using var client = FirecloudClient.Create([$"{silent.Client.LocalEndPoint}", cluster.GetEndpoint(0)]);
+        using var stop = new CancellationTokenSource(Polling.Timeout);
+        Assert.NotEqual(0UL, await WatchReads.ReadClusterIdAsync(client.Operations, TimeSpan.FromHours(1), stop.Token));
     }
 
     [Fact, Trait("Category", "Extended")]

@@ -48,6 +48,7 @@ internal sealed class PeerDirectory
     private readonly ConcurrentDictionary<Address, PeerIdentity[]> _peers = new();
     private readonly Lock _lock = new();
     private readonly ConcurrentDictionary<Address, bool> _reachable = new();
+    private readonly ConcurrentDictionary<Address, TaskCompletionSource> _nextChanges = new();
     private volatile int _timeoutMultiplier = 1;
     private long _longestPauseUs;
 
@@ -133,6 +134,10 @@ internal sealed class PeerDirectory
     /// <summary>Returns true if the latest reachability event for an address was <see cref="PeerReachable"/>.</summary>
     public bool IsReachable(Address address) => _reachable.ContainsKey(address);
 
+    /// <summary>Returns a task that completes at the next reachability event for an address.</summary>
+    public Task WhenReachabilityChanges(Address address) =>
+        _nextChanges.GetOrAdd(address, _ => new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+
     public void SetReachable(Address address, bool isReachable)
     {
         if (isReachable)
@@ -142,6 +147,8 @@ internal sealed class PeerDirectory
         }
         else
             _reachable.TryRemove(address, out _);
+        if (_nextChanges.TryRemove(address, out var change))
+            change.SetResult();
     }
 
     public void Add(PeerIdentity peer)

@@ -180,7 +180,9 @@ internal sealed class FirecloudConfigurationSource(
                             isComplete = false;
                             break;
                         default:
-                            clusterId = await WatchReads.ReadClusterIdAsync(client.Operations, stop).ConfigureAwait(false);
+                            clusterId = await WatchReads
+                                .ReadClusterIdAsync(client.Operations, WatchReads.AttemptTimeout, stop)
+                                .ConfigureAwait(false);
                             isComplete = true;
                             break;
                     }
