@@ -114,7 +114,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             case SeedDiscovered discovered:
                 _seeds.OnDiscovered(discovered);
                 _isMembershipStale = true;
-                if (discovered.Node is { } node && _links?.IsHome(node) != false)
+                if (discovered.Node is { } node && (_links?.IsHome(node) != false || !_links.Contains(node)))
                     Send(node, new ConfigurationRequest());
                 break;
             case MapRefresh refresh:
@@ -202,16 +202,19 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             VerifyCluster(sender, reply);
         if (message is not null)
             _links?.TryHandle(sender.Host ?? "", sender.Port ?? 0, message);
+        if (message is ConfigurationReply && _links?.IsInQuorum(ToMember(sender)) == true)
+            _seeds.OnClusterResponded(_links.Contains);
     }
 
-    // Verifies the cluster ID in a reply from the seed nodes' cell. Creates the gateway on the first valid reply, and replaces it
-    // if the cluster was recreated with an incompatible configuration.
+    // Verifies the cluster ID in a reply from the seed nodes' cell, or from a seed that is not a known member. Creates the
+    // gateway on the first valid reply, and replaces it if the cluster was recreated with an incompatible configuration.
     private void VerifyCluster(Address sender, ConfigurationReply reply)
     {
         var node = ToMember(sender);
         var home = _links?.Home;
         var previousId = _seeds.ClusterId;
-        if (_links is null ? !_seeds.Contains(sender) : !_links.IsHome(node) || _links.IsOfOtherCell(reply))
+        var isUnlinkedSeed = _seeds.Contains(sender) && (_links is null || (!_links.Contains(node) && reply.ClusterId != 0));
+        if (!(isUnlinkedSeed || _links?.IsHome(node) == true) || _links?.IsOfOtherCell(reply) == true)
             return;
         _isMembershipStale = true;
         var isOnlyNode =
@@ -225,11 +228,16 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             _sizeLimits = reply.Limits;
         if (home is null || (isRecreated && !CanContinue(home.Configuration, reply.Configuration)))
             CreateGateway(reply.Configuration);
+        else if (isUnlinkedSeed && isOnlyNode)
+            _links!.AdoptHome(reply.Configuration); // All members that the client knows may have been replaced.
     }
 
-    // Returns true if the gateway's cached state (epoch, shard count and cluster map) is still usable with a recreated cluster.
+    // Returns true if the gateway's cached state is still usable with a recreated cluster.
     private bool CanContinue(Configuration previous, Configuration recreated) =>
-        recreated.Epoch >= previous.Epoch && recreated.Shards == previous.Shards && _links!.Placement.Map.ClusterId == 0;
+        recreated.Epoch >= previous.Epoch
+        && recreated.Shards == previous.Shards
+        && recreated.Members.SequenceEqual(previous.Members)
+        && _links!.Placement.Map.ClusterId == 0;
 
     private void CreateGateway(Configuration configuration)
     {
@@ -322,7 +330,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         SendReports();
         if (_links?.Home is not { } home)
             _seeds.Discover(_ => false, Self);
-        else if (_links.Live.Contains(home) && (++_discoveryRounds % RoundsPerRediscovery == 0 || home.Serving.IsEmpty))
+        else if (++_discoveryRounds % RoundsPerRediscovery == 0 || (home.Serving.IsEmpty && _links.Live.Contains(home)))
             Rediscover(home);
     }
 

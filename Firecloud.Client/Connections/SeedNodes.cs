@@ -30,7 +30,8 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
     private readonly Member?[] _nodes = new Member?[seeds.Count];
     private readonly bool[] _isDiscovering = new bool[seeds.Count];
     private readonly HashSet<(string? Host, int? Port)> _verified = [];
-    private readonly HashSet<(string? Host, int? Port)> _refused = [];
+    private readonly Dictionary<(string? Host, int? Port), ulong> _refused = []; // The values are the nodes' cluster IDs.
+    private readonly HashSet<ulong> _unrelatedClusters = [];
     private readonly HashSet<(string? Host, int? Port)> _everVerified = [];
 
     /// <summary>Gets the ID of the client's cluster, or 0 until a seed has reported one.</summary>
@@ -76,7 +77,8 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
         var key = (node.Host, node.Port);
         // Adopt a seed's cluster ID only on first contact, or if the seed used to belong to this client's cluster, which has then
         // been recreated. Otherwise, a misconfigured seed could switch the client to another cluster during an outage.
-        var mayChooseCluster = Contains(node) && (ClusterId == 0 || (isOnlyNode && _everVerified.Contains(key)));
+        var mayBeRecreated = isOnlyNode && _everVerified.Contains(key) && !_unrelatedClusters.Contains(clusterId);
+        var mayChooseCluster = Contains(node) && (ClusterId == 0 || mayBeRecreated);
         if (mayChooseCluster && clusterId != 0 && clusterId != ClusterId)
         {
             if (ClusterId != 0)
@@ -99,8 +101,9 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
             _verified.Add(key);
             _everVerified.Add(key);
         }
-        else if (_refused.Add(key))
+        else if (_refused.GetValueOrDefault(key) != clusterId)
         {
+            _refused[key] = clusterId;
             log.ReportError(
                 $"The node {node.Host}:{node.Port} belongs to cluster {clusterId:x} and is not used, because this client uses "
                     + $"cluster {ClusterId:x}. Check the node addresses."
@@ -109,11 +112,25 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
         return MayUse(node);
     }
 
+    /// <summary>
+    /// Records that the client's cluster is still running. Another cluster at the address of a former member is therefore not its
+    /// successor, and must not be used during a later outage.
+    /// </summary>
+    /// <param name="isMember">A function that returns true for the address of a current member.</param>
+    public void OnClusterResponded(Func<Member, bool> isMember)
+    {
+        foreach (var ((host, port), clusterId) in _refused)
+        {
+            if (clusterId != ClusterId && !isMember(new Member(host ?? "", port ?? 0)))
+                _unrelatedClusters.Add(clusterId);
+        }
+    }
+
     /// <summary>Marks an unreachable node as unverified, because a node of another cluster may take over its address.</summary>
     public void OnUnreachable(Address node) => _verified.Remove((node.Host, node.Port));
 
     /// <summary>Returns true if the client may use a member's address without the risk of reaching another cluster.</summary>
     public bool MayUse(Address node) =>
-        !_refused.Contains((node.Host, node.Port))
+        !_refused.ContainsKey((node.Host, node.Port))
         && (!_peers.HasForwardedPeers || _verified.Contains((node.Host, node.Port)) || (ClusterId == 0 && Contains(node)));
 }

@@ -98,6 +98,12 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     /// <summary>Returns true if a node is a member of a linked cell.</summary>
     public bool Contains(Member node) => _byAddress.ContainsKey((node.Host, node.Port));
 
+    /// <summary>Returns true if a node is reachable, and the reachable members of its cell form a quorum.</summary>
+    public bool IsInQuorum(Member node) =>
+        _byAddress.TryGetValue((node.Host, node.Port), out var peer)
+        && peer.Link.Reachable.Contains(peer.Member)
+        && peer.Link.Configuration.Votes.IsQuorum(peer.Link.Reachable);
+
     /// <summary>Returns true if a node belongs to the same cell as the client's seed nodes.</summary>
     public bool IsHome(Member node) => _byAddress.TryGetValue((node.Host, node.Port), out var peer) && peer.Link == Home;
 

@@ -49,6 +49,49 @@ public sealed class MemberDiscoveryTests
     }
 
     [Fact, Trait("Category", "Extended")]
+    public async Task Client_follows_a_cluster_that_is_recreated_at_its_original_addresses_after_its_only_seed_was_replaced()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], spares: 1);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(2));
+        await ReplaceSeedAsync(cluster, client);
+
+        foreach (var node in cluster.RunningNodes.ToArray())
+            await cluster.CrashAsync(node);
+        for (var node = 0; node < cluster.Count; node++)
+            cluster.StartNode(node);
+
+        await Polling.UntilAsync(async () => (await client.PutAsync("key", "new").AsResult()).IsDone);
+        await Polling.UntilAsync(() =>
+            client.Nodes.Contacts.Count == 3 && !client.Nodes.Contacts.Contains(cluster.GetEndpoint(3))
+        );
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Client_does_not_switch_to_a_cluster_that_took_over_the_address_of_its_replaced_seed()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], spares: 1);
+        using var log = new RecordingLog();
+        var seed = cluster.GetEndpoint(2);
+        await using var client = await FirecloudClient.ConnectAsync([seed], new FirecloudClientOptions { LoggerFactory = log });
+        await ReplaceSeedAsync(cluster, client);
+        cluster.StartNode(2, $"firecloud {{ node = 0, members = [\"{seed}\"], votes = [1] }}");
+        await log.WaitForAsync(LogLevel.Error, "is not used");
+        // The client publishes a new membership after each response, and ignores the other cluster from now on.
+        for (var i = 0; i < 3; i++)
+        {
+            var before = client.Nodes.Membership;
+            client.Nodes.RefreshMap(cluster.GetEndpoint(0));
+            await Polling.UntilAsync(() => !ReferenceEquals(before, client.Nodes.Membership));
+        }
+
+        foreach (var node in cluster.RunningNodes.Where(node => node != 2).ToArray())
+            await cluster.CrashAsync(node);
+
+        Assert.False((await client.WithTimeout(TimeSpan.FromSeconds(3)).PutAsync("key", "value").AsResult()).IsDone);
+        Assert.DoesNotContain(log.Messages, message => message.Text.Contains("recreated", StringComparison.Ordinal));
+    }
+
+    [Fact, Trait("Category", "Extended")]
     public async Task Client_reports_degraded_health_while_a_node_refuses_one_of_its_watches()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
@@ -96,6 +139,15 @@ public sealed class MemberDiscoveryTests
         var (status, description) = await CheckHealthAsync(services);
         Assert.Equal(HealthStatus.Degraded, status);
         Assert.Contains("1025 bytes", description, StringComparison.Ordinal);
+    }
+
+    private static async Task ReplaceSeedAsync(InProcessCluster cluster, FirecloudClient client)
+    {
+        await cluster.CrashAsync(2);
+        cluster.StartSpare(3, slot: 2);
+        var replace = new MemberRequest(MembershipCommand.Replace, cluster.GetEndpoint(2), cluster.GetEndpoint(3));
+        await cluster.ChangeMembersAsync(0, replace);
+        await Polling.UntilAsync(() => client.Nodes.Contacts.Contains(cluster.GetEndpoint(3)));
     }
 
     private static ServiceProvider BuildServices(FirecloudClient client, IConfiguration configuration)
