@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using Firecloud.Client.Bulk;
+using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -10,16 +11,23 @@ namespace Firecloud.Client.Backup;
 /// <param name="cell">The number of the cell.</param>
 internal sealed class CellRestore(FirecloudClient client, int cell)
 {
+    private const int RightsCheckTimeoutMs = 1000;
+
     // The timeout exceeds the interval at which the cells resend their cluster maps to each other.
     private static readonly TimeSpan StepTimeout = TimeSpan.FromSeconds(45);
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
+
+    private RecordLoader? _loader;
+    private bool _mayHaveChangedState;
 
     /// <summary>Gets a value indicating whether a backup from a different cluster is accepted.</summary>
     public bool AllowsOtherCluster { get; init; }
 
     /// <summary>Gets a value indicating whether a partial backup that lacks some of the cell's shards is accepted.</summary>
     public bool AllowsPartial { get; init; }
+
+    private bool MayHaveChanged => _mayHaveChangedState || _loader is { MayHaveWritten: true };
 
     /// <summary>
     /// Restores the keys that belong to the cell, and returns the cell to service. The returned summary counts only those keys.
@@ -62,7 +70,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
 
             bool HasKeptState(Placement own) => own.Status == PlacementStatus.Active && own.Incarnation == ready.Incarnation;
         }
-        catch (Exception e) when (e is FirecloudException or BackupFileException or IOException)
+        catch (Exception e) when (MayHaveChanged && e is FirecloudException or BackupFileException or IOException)
         {
             throw new FirecloudOutcomeUnknownException($"{e.Message} It is safe to repeat the restore.");
         }
@@ -156,8 +164,8 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         var records = reader
             .ReadRecords()
             .Where(record => own.GetRole(new Key(record.Key).Shard(own.Map.Shards.Count)) != ShardRole.Absent);
-        var loader = new RecordLoader(client, step, stop) { RestoresCell = true };
-        await loader.WriteAsync(records.ToAsyncEnumerable()).ConfigureAwait(false);
+        _loader = new RecordLoader(client, step, stop) { RestoresCell = true };
+        await _loader.WriteAsync(records.ToAsyncEnumerable()).ConfigureAwait(false);
         return summary with { Records = step.Records, Bytes = step.Bytes };
     }
 
@@ -183,11 +191,14 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
                         .Nodes.ExecuteCommandAsync(nodes[attempt % nodes.Length], request, RequestTimeout, stop)
                         .ConfigureAwait(false);
                     obstacle = reply.Message;
+                    _mayHaveChangedState |= reply.Done;
                     command = reply.Done ? null : command;
                 }
             }
             catch (FirecloudException e)
             {
+                _mayHaveChangedState |= e.IsOutcomeUnknown;
+                await ThrowIfNotAdminAsync(stop).ConfigureAwait(false);
                 obstacle = $"Check that all members of cell {cell} are running. {e.Message}";
             }
             if (clock.Elapsed > StepTimeout)
@@ -196,6 +207,16 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
                 );
             await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
         }
+    }
+
+    // A node does not respond to the command of a client that lacks admin rights, but it refuses a request for statistics.
+    private async Task ThrowIfNotAdminAsync(CancellationToken stop)
+    {
+        var response = await client
+            .Ranges.ReadAsync(RangeRequest.ForStatistics(RightsCheckTimeoutMs), stop)
+            .ConfigureAwait(false);
+        if (response.Refusal is { Reason: RefusalCode.PermissionDenied } denial)
+            throw ResultConverter.GetException(denial, stop)!;
     }
 
     private async Task<Placement> FetchAsync(CancellationToken stop)

@@ -14,6 +14,7 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
 {
     private readonly RestoreEpoch _epoch = new(client, savedAt: null);
     private readonly ConcurrentQueue<byte[]> _keptKeys = [];
+    private readonly List<RecordLoader> _loaders = [];
 
     /// <summary>Gets the distinct prefixes of the stored keys to read. Each prefix covers one database.</summary>
     public IEnumerable<byte[]> Prefixes { get; init; } =
@@ -30,6 +31,8 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
     public IReadOnlyCollection<byte[]> KeptKeys => _keptKeys;
 
     public double Fraction => 0;
+
+    public bool MayHaveChanged => _loaders.Exists(loader => loader.MayHaveWritten);
 
     public async IAsyncEnumerable<SourceRecord> ReadAsync()
     {
@@ -48,19 +51,37 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
     public string? GetDenial(byte[] key) =>
         cluster.MayAccess(key) ? null : "The key is outside the key prefixes of this client. Use the members' secret.";
 
+    public void ThrowIfReadOnly()
+    {
+        if (!cluster.IsReadOnly)
+            return;
+        throw new FirecloudRefusedException(
+            RefusalReason.PermissionDenied,
+            "The user of this secret may only read, so no keys were written. Use the members' secret (--secret-file), or grant "
+                + "write rights in firecloud.security.users."
+        );
+    }
+
+    public Task CheckEpochAsync(uint sourceEpoch) =>
+        sourceEpoch == 0 || IgnoresVersions ? Task.CompletedTask : _epoch.CheckAsync(sourceEpoch, stop);
+
     public Task RaiseEpochAsync(uint sourceEpoch) =>
         sourceEpoch == 0 || IgnoresVersions ? Task.CompletedTask : _epoch.RaiseAboveAsync(sourceEpoch, stop);
 
-    public Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step) =>
-        new RecordLoader(client, step, stop) { OnKept = KeepsExistingKeys ? _keptKeys.Enqueue : null }.WriteAsync(records);
+    public Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step) => CreateLoader(step).WriteAsync(records);
 
-    public Task DeleteAsync(IEnumerable<byte[]> keys, ProgressStep step) =>
-        new RecordLoader(client, step, stop).DeleteAsync(keys);
+    public Task DeleteAsync(IEnumerable<byte[]> keys, ProgressStep step) => CreateLoader(step).DeleteAsync(keys);
 
     private static bool IsNested(byte[] inner, byte[] outer) =>
         outer.Length < inner.Length
         && inner.AsSpan().StartsWith(outer)
         && DatabaseKeys.GetNumber(inner) == DatabaseKeys.GetNumber(outer);
+
+    private RecordLoader CreateLoader(ProgressStep step)
+    {
+        _loaders.Add(new RecordLoader(client, step, stop) { OnKept = KeepsExistingKeys ? _keptKeys.Enqueue : null });
+        return _loaders[^1];
+    }
 
     // A scan skips the keys that the client may not read, so a transfer would omit them or even delete them from its target.
     private void ThrowIfKeysAreHidden(ClusterView view)

@@ -21,6 +21,9 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     // The client's rights at each responding node. They differ while an operator is changing the users.
     private ClientRights[] Rights { get; init; } = [];
 
+    /// <summary>Gets a value indicating whether a node has reported that the client may only read.</summary>
+    public bool IsReadOnly => Array.Exists(Rights, rights => rights.IsReadOnly);
+
     /// <summary>
     /// Queries all known nodes and returns the configuration with the highest epoch. A single node is not enough, because a
     /// partitioned node may have a stale configuration.

@@ -214,6 +214,8 @@ internal static class FirecloudBackup
             ThrowIfPartial(summary.Header);
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         CheckLimits(summary, cluster);
+        // The final count needs admin rights, so a client without them must fail before it writes.
+        await new RangeScanReader(client).GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
         var savedEpoch = Math.Max(summary.HighestEpoch, summary.Header.Epoch);
         var restored = 0L;
         if (!overwrite)
@@ -236,14 +238,7 @@ internal static class FirecloudBackup
                 .RaiseAboveAsync(savedEpoch, cancellationToken)
                 .ConfigureAwait(false);
         }
-        try
-        {
-            return await ApplyAsync(client, summary, restored, progress, cancellationToken).ConfigureAwait(false);
-        }
-        catch (Exception e) when (e is FirecloudException { IsOutcomeUnknown: false } or BackupFileException or IOException)
-        {
-            throw new FirecloudOutcomeUnknownException(e.Message);
-        }
+        return await ApplyAsync(client, summary, restored, progress, cancellationToken).ConfigureAwait(false);
     }
 
     // Copies the scanned records to a second temporary file, and replaces each B-tree root with its collection's chunks. Reading
@@ -269,8 +264,7 @@ internal static class FirecloudBackup
         }
     }
 
-    // Writes the records of the backup, and then checks the cluster's key count. A failure can leave some records written, so the
-    // caller reports any failure as an unknown outcome.
+    // Writes the records of the backup, and then checks the cluster's key count.
     private static async Task<BackupSummary> ApplyAsync(
         FirecloudClient client,
         BackupSummary summary,
@@ -286,24 +280,16 @@ internal static class FirecloudBackup
         using var reader = new BackupReader(summary.File);
         var step = new ProgressStep("restore", progress) { GetFraction = () => (double)bytes / summary.Bytes };
         var loader = new RecordLoader(client, step, cancellationToken);
-        await loader.WriteAsync(ReadMissing().ToAsyncEnumerable()).ConfigureAwait(false);
-        var scan = new RangeScanReader(client);
-        var totals = await scan.GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
-        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        // Use the replicas' key counts instead of scanning the keys, but only if those counts are exact. They are inexact while
-        // writes are in flight, and two cells can both count a key that has moved.
-        if (totals.IsCurrent && !cluster.Configuration.Placement.HasOtherCells && totals.Keys >= nonExpiringCount)
+        try
+        {
+            await loader.WriteAsync(ReadMissing().ToAsyncEnumerable()).ConfigureAwait(false);
+            await CheckKeyCountAsync(client, nonExpiringCount, progress, cancellationToken).ConfigureAwait(false);
             return summary;
-        var count = new ProgressStep("count", progress) { GetFraction = () => scan.Fraction };
-        await foreach (var record in scan.ReadAsync(withValues: false, cancellationToken).ConfigureAwait(false))
-            count.Add(1, record.Size);
-        var keyCount = count.Complete();
-        return keyCount >= nonExpiringCount
-            ? summary
-            : throw new FirecloudOutcomeUnknownException(
-                $"The restore wrote {nonExpiringCount} keys without an expiration, but the cluster contains only {keyCount} keys. "
-                    + "If no other client deleted keys during the restore, please report this as a bug."
-            );
+        }
+        catch (Exception e) when (loader.MayHaveWritten && e is FirecloudRefusedException or BackupFileException or IOException)
+        {
+            throw new FirecloudOutcomeUnknownException(e.Message);
+        }
 
         IEnumerable<BackupRecord> ReadMissing()
         {
@@ -315,6 +301,33 @@ internal static class FirecloudBackup
                 if (position > restored || record.ExpiresAt != 0)
                     yield return record;
             }
+        }
+    }
+
+    private static async Task CheckKeyCountAsync(
+        FirecloudClient client,
+        long nonExpiringCount,
+        IProgress<BulkProgress>? progress,
+        CancellationToken cancellationToken
+    )
+    {
+        var scan = new RangeScanReader(client);
+        var totals = await scan.GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
+        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+        // Use the replicas' key counts instead of scanning the keys, but only if those counts are exact. They are inexact while
+        // writes are in flight, and two cells can both count a key that has moved.
+        if (totals.IsCurrent && !cluster.Configuration.Placement.HasOtherCells && totals.Keys >= nonExpiringCount)
+            return;
+        var count = new ProgressStep("count", progress) { GetFraction = () => scan.Fraction };
+        await foreach (var record in scan.ReadAsync(withValues: false, cancellationToken).ConfigureAwait(false))
+            count.Add(1, record.Size);
+        var keyCount = count.Complete();
+        if (keyCount < nonExpiringCount)
+        {
+            throw new FirecloudOutcomeUnknownException(
+                $"The restore wrote {nonExpiringCount} keys without an expiration, but the cluster contains only {keyCount} keys. "
+                    + "If no other client deleted keys during the restore, please report this as a bug."
+            );
         }
     }
 

@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Text;
 using System.Text.Unicode;
 using Firecloud.Client.Bulk;
+using Firecloud.Client.Calls;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -33,6 +34,12 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     /// Gets a thread-safe callback for each key that is skipped because it already exists, or null to overwrite existing keys.
     /// </summary>
     public Action<byte[]>? OnKept { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether a write was applied or had an unknown outcome. A refusal that this class throws then
+    /// applies only to one key, and the caller must report an unknown outcome.
+    /// </summary>
+    public bool MayHaveWritten { get; private set; }
 
     /// <summary>
     /// Writes records that a <see cref="ChunkValidator"/> has accepted, and then reports the progress step as complete.
@@ -134,7 +141,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             return;
         stop.ThrowIfCancellationRequested();
         var name = Quote(PageKeys.GetCollectionKey(key.Bytes));
-        throw new FirecloudOutcomeUnknownException($"The key {name} could not be written: {failure.Message}");
+        var message = $"The key {name} could not be written: {failure.Message}";
+        throw ResultConverter.GetException(failure with { Message = message }, stop)!;
     }
 
     // Retrying after an unknown outcome is safe, because a write is either conditional or meant to replace any value.
@@ -166,6 +174,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             results[i] = commits[i] is { } commit ? await commit.ConfigureAwait(false) : sent[next++];
             if (results[i] is { Kind: ResultKind.Done, Outcome: not Outcome.Applied })
                 OnKept?.Invoke(writes[i].Key.Bytes);
+            else if (results[i].Kind != ResultKind.Refused)
+                MayHaveWritten = true;
         }
         return results;
     }
@@ -294,7 +304,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     private Operation Mark(Operation put, BackupRecord record) =>
         put with
         {
-            IsBulk = put.Kind == OperationKind.Put, // The wire format has no such flag for an update.
+            IsBulk = true,
             IsRestore = RestoresCell,
             ExpectedVersion = RestoresCell ? record.Version : default,
         };

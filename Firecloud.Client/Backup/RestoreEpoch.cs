@@ -31,20 +31,12 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
     /// <exception cref="FirecloudException">The epoch could not be raised.</exception>
     public async Task RaiseAboveAsync(uint savedEpoch, CancellationToken cancellationToken)
     {
-        var nowMs = _startedAt.ToUnixTimeMilliseconds();
-        var target = Epochs.AfterRestore(savedEpoch, savedAt?.ToUnixTimeMilliseconds() ?? nowMs, nowMs);
+        var target = GetTarget(savedEpoch);
         if (target <= _raisedEpoch)
             return;
-        if (target > Epochs.MaxRestored)
-        {
-            throw CreateError(
-                target,
-                $"The maximum epoch is {Epochs.MaxRestored}. The new epoch is computed from the epoch of the saved data ({savedEpoch}) and the local time ({_startedAt:u}), so check that the clock is correct."
-            );
-        }
         try
         {
-            await RaiseCellsAsync((uint)target, cancellationToken).ConfigureAwait(false);
+            await RaiseCellsAsync(target, cancellationToken).ConfigureAwait(false);
         }
         catch (FirecloudException e) when (_mayHaveChanged)
         {
@@ -58,22 +50,35 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
         _raisedEpoch = target;
     }
 
+    /// <summary>Throws if <see cref="RaiseAboveAsync"/> would be refused, but changes nothing.</summary>
+    public Task CheckAsync(uint savedEpoch, CancellationToken cancellationToken) =>
+        CheckLowestEpochAsync(GetTarget(savedEpoch), cancellationToken);
+
     private static FirecloudRefusedException CreateError(long epoch, string? reason) =>
         new(
             $"The epoch could not be raised to {epoch}, which is required to keep fencing tokens increasing. {reason} "
                 + "Use --ignore-versions if the data comes from this cluster, or if no client relies on its tokens or versions."
         );
 
+    private uint GetTarget(uint savedEpoch)
+    {
+        var nowMs = _startedAt.ToUnixTimeMilliseconds();
+        var target = Epochs.AfterRestore(savedEpoch, savedAt?.ToUnixTimeMilliseconds() ?? nowMs, nowMs);
+        return target <= Epochs.MaxRestored
+            ? (uint)target
+            : throw CreateError(
+                target,
+                $"The maximum epoch is {Epochs.MaxRestored}. The new epoch is computed from the epoch of the saved data ({savedEpoch}) and the local time ({_startedAt:u}), so check that the clock is correct."
+            );
+    }
+
     // Raises each cell's epoch until a single range read confirms that all shards have reached the new epoch. Cells without data
     // are skipped, because moving a shard to them never lowers its epoch.
     private async Task RaiseCellsAsync(uint epoch, CancellationToken cancellationToken)
     {
-        var reader = new RangeScanReader(client);
         var clock = Stopwatch.StartNew();
-        while (await GetLowestEpochAsync().ConfigureAwait(false) is var lowest && lowest < epoch)
+        while (await CheckLowestEpochAsync(epoch, cancellationToken).ConfigureAwait(false) is var lowest && lowest < epoch)
         {
-            if (savedAt is null)
-                await ThrowIfAheadOfRestoresAsync(epoch, reader, cancellationToken).ConfigureAwait(false);
             try
             {
                 var home = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
@@ -89,18 +94,24 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
                 throw CreateError(epoch, $"A cell is still at epoch {lowest}.");
             await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
         }
+    }
 
-        async Task<uint> GetLowestEpochAsync()
+    // Returns the lowest epoch of any shard, and throws if that epoch must not be raised to the given one.
+    private async Task<uint> CheckLowestEpochAsync(uint epoch, CancellationToken cancellationToken)
+    {
+        var reader = new RangeScanReader(client);
+        uint lowest;
+        try
         {
-            try
-            {
-                return (await reader.GetStatisticsAsync(cancellationToken).ConfigureAwait(false)).LowestEpoch;
-            }
-            catch (FirecloudException e)
-            {
-                throw CreateError(epoch, e.Message);
-            }
+            lowest = (await reader.GetStatisticsAsync(cancellationToken).ConfigureAwait(false)).LowestEpoch;
         }
+        catch (FirecloudException e)
+        {
+            throw CreateError(epoch, e.Message);
+        }
+        if (lowest < epoch && savedAt is null)
+            await ThrowIfAheadOfRestoresAsync(epoch, reader, cancellationToken).ConfigureAwait(false);
+        return lowest;
     }
 
     // A restore of an earlier backup cannot know about this import, and is only certain to exceed the epoch that the clock gives.

@@ -84,12 +84,19 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     public IEnumerable<(KeyStatus Status, byte[] Key, string Reason)> ReadFindings() =>
         _findings.Read().Chunk(3).Select(parts => ((KeyStatus)parts[0][0], parts[1], Encoding.UTF8.GetString(parts[2])));
 
+    /// <summary>Throws if <see cref="WriteAsync"/> would be refused before its first write, but changes nothing.</summary>
+    public Task CheckTargetAsync(bool deletesExtraKeys)
+    {
+        CheckRights(deletesExtraKeys);
+        return target.CheckEpochAsync(_highestEpoch);
+    }
+
     /// <summary>Writes the keys that the comparison has selected, or all keys of the source if no comparison has run.</summary>
     /// <exception cref="FirecloudException">A key could not be read or written.</exception>
     public async Task WriteAsync(string stepName, bool deletesExtraKeys, IProgress<BulkProgress>? progress)
     {
+        CheckRights(deletesExtraKeys);
         var bytes = 0L;
-        var isDeleting = false;
         var step = new ProgressStep(stepName, progress)
         {
             Total = SelectedKeys,
@@ -101,15 +108,14 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
             await target.WriteAsync(ReadAndRaiseEpochAsync(), step).ConfigureAwait(false);
             if (!deletesExtraKeys)
                 return;
-            isDeleting = true;
             step = new ProgressStep("delete", progress) { Total = Count(KeyStatus.Extra) };
             await target.DeleteAsync(_extraKeys.Read(), step).ConfigureAwait(false);
         }
-        catch (FirecloudException e) when ((WrittenRecords > 0 || isDeleting) && !e.IsOutcomeUnknown)
+        catch (FirecloudException e) when (target.MayHaveChanged && !e.IsOutcomeUnknown)
         {
             throw new FirecloudOutcomeUnknownException(e.Message);
         }
-        catch (IOException e)
+        catch (IOException e) when (target.MayHaveChanged)
         {
             throw new FirecloudOutcomeUnknownException($"Reading the input failed: {e.Message}");
         }
@@ -133,6 +139,12 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         _records.Dispose();
         _findings.Dispose();
         _extraKeys.Dispose();
+    }
+
+    private void CheckRights(bool deletesExtraKeys)
+    {
+        if (_selected is null || SelectedKeys > 0 || (deletesExtraKeys && Count(KeyStatus.Extra) > 0))
+            target.ThrowIfReadOnly();
     }
 
     private async Task ReadAsync(

@@ -24,6 +24,15 @@ internal interface ITransferTarget : ITransferSource
     /// <summary>Gets the keys that were not written, because they existed at the time of the write.</summary>
     IReadOnlyCollection<byte[]> KeptKeys => [];
 
+    /// <summary>Gets a value indicating whether the transfer may have written or deleted a key.</summary>
+    bool MayHaveChanged { get; }
+
+    /// <summary>Throws if the client is known to lack the right to write.</summary>
+    void ThrowIfReadOnly() { }
+
+    /// <summary>Throws if <see cref="RaiseEpochAsync"/> would be refused, but changes nothing.</summary>
+    Task CheckEpochAsync(uint sourceEpoch) => Task.CompletedTask;
+
     /// <summary>Returns the reason why the client may not access a key of the target, or null if none is known.</summary>
     string? GetDenial(byte[] key) => null;
 

@@ -1,3 +1,4 @@
+using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Client.Bulk;
 using Firecloud.Protocol.Model;
@@ -18,6 +19,7 @@ internal sealed class RedisKeys : ITransferTarget
     private readonly bool _skipsEmptyDatabases; // A server may have fewer databases than Firecloud.
     private long _pendingBytes;
     private long _keysRead;
+    private long _possibleChanges; // The number of writes that were sent and are not known to have had no effect.
 
     public RedisKeys(RedisSession session, RedisDatabase[] selected, SizeLimits limits)
     {
@@ -30,6 +32,8 @@ internal sealed class RedisKeys : ITransferTarget
     }
 
     public bool IsTarget { get; init; }
+
+    public bool MayHaveChanged => Interlocked.Read(ref _possibleChanges) > 0;
 
     public byte[][] Prefixes => Array.ConvertAll(_databases, database => database.Prefix);
 
@@ -126,7 +130,23 @@ internal sealed class RedisKeys : ITransferTarget
     private void Send(string command, byte[] key, IEnumerable<object> arguments)
     {
         var database = GetDatabase(key);
-        _pending.Add(_session.SendAsync(database.Number, command, [key[database.Prefix.Length..], .. arguments]));
+        _pending.Add(SendWriteAsync(database.Number, command, [key[database.Prefix.Length..], .. arguments]));
+    }
+
+    private async Task SendWriteAsync(int database, string command, object[] arguments)
+    {
+        Interlocked.Increment(ref _possibleChanges);
+        try
+        {
+            var result = await _session.SendAsync(database, command, arguments);
+            if (command == "UNLINK" && (long)result == 0)
+                Interlocked.Decrement(ref _possibleChanges);
+        }
+        catch (FirecloudRefusedException e) when (RedisSession.IsRefusal(e))
+        {
+            Interlocked.Decrement(ref _possibleChanges);
+            throw;
+        }
     }
 
     // Consumes all chunks of the stream that starts at the current record.
@@ -140,7 +160,7 @@ internal sealed class RedisKeys : ITransferTarget
         var key = source.Current.Key[database.Prefix.Length..];
         foreach (var (command, arguments) in writer.GetCommands(key, _session.HasStreamStatistics))
         {
-            _pending.Add(_session.SendAsync(database.Number, command, arguments));
+            _pending.Add(SendWriteAsync(database.Number, command, arguments));
             await AdvanceAsync(step, 0, arguments.OfType<byte[]>().Sum(argument => argument.Length));
         }
     }

@@ -12,6 +12,18 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     private const int TimeoutMs = 60_000;
     private const int ConnectTimeoutMs = 20_000;
 
+    // The errors that prove that the server has not run a command, with their remedies.
+    private static readonly (string Error, string Remedy)[] Refusals =
+    [
+        ("NOPERM", "Use another Redis user, or grant this permission."),
+        ("READONLY", "Specify a primary that accepts writes."),
+        ("OOM", "Raise maxmemory."),
+        ("MISCONF", "Repair the persistence of the server."),
+        ("NOREPLICAS", "Start the replicas, or lower min-replicas-to-write."),
+        ("DISKFULL", "Free disk space on the server."),
+        ("ERR unknown command", "Use a server on which this command is enabled."),
+    ];
+
     private ConnectionMultiplexer? _connection;
     private string? _runId;
     private string? _evictedKeys;
@@ -28,6 +40,9 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
 
     public static bool IsServerError(Exception e, string text) =>
         e.InnerException is RedisServerException cause && cause.Message.Contains(text, StringComparison.Ordinal);
+
+    /// <summary>Returns true if an exception of <see cref="SendAsync"/> proves that the command had no effect.</summary>
+    public static bool IsRefusal(Exception e) => GetRemedy(e.InnerException) is not null;
 
     public async Task ConnectAsync()
     {
@@ -100,7 +115,8 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         }
         catch (Exception e) when (e is RedisException or RedisTimeoutException or RedisCommandException)
         {
-            throw new FirecloudRefusedException(Describe($"{command} failed in database {database}: {e.Message}"), e);
+            var reason = GetRemedy(e) is { } remedy ? $"{e.Message.TrimEnd('.')}. {remedy}" : e.Message;
+            throw new FirecloudRefusedException(Describe($"{command} failed in database {database}: {reason}"), e);
         }
     }
 
@@ -112,6 +128,11 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     }
 
     public void Dispose() => _connection?.Dispose();
+
+    private static string? GetRemedy(Exception? e) =>
+        e is RedisServerException
+            ? Array.Find(Refusals, refusal => e.Message.StartsWith(refusal.Error, StringComparison.Ordinal)).Remedy
+            : null;
 
     private async Task<Dictionary<string, string>> ReadInfoAsync(params object[] sections)
     {

@@ -113,6 +113,8 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
             StringComparison.Ordinal
         );
         Assert.Contains("already has keys", (await RunAsync(3, lines.Output, ["import", "-"])).Errors, StringComparison.Ordinal);
+        var dryRun = await RunAsync(3, lines.Output, ["import", "-", "--dry-run"]);
+        Assert.Contains("already has keys", dryRun.Errors, StringComparison.Ordinal);
         for (var i = 0; i < 50; i++)
             await node.Client.DeleteAsync($"key {i}");
         Assert.Contains("was backed up", (await RunAsync(3, lines.Output, ["import", "-"])).Errors, StringComparison.Ordinal);
@@ -167,6 +169,11 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
             StringComparison.Ordinal
         );
         Assert.Equal("newer", (await client.GetAsync("stays"))!.Text);
+        Assert.Contains(
+            "No keys were written",
+            (await RunAsync(2, "nonsense\n", ["import", "-"])).Errors,
+            StringComparison.Ordinal
+        );
         // Standard input cannot be read twice, so the import cannot validate all lines before it starts writing.
         var piped = await RunAsync(4, "{\"key\":\"piped\",\"value\":\"v\"}\nnonsense\n", ["import", "-"]);
         Assert.Contains("Line 2: The line is not valid JSON", piped.Errors, StringComparison.Ordinal);

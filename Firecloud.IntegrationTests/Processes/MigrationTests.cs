@@ -167,6 +167,24 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         Assert.Equal(digest, await redis.ExecuteAsync("DEBUG", "DIGEST"));
     }
 
+    [ConditionalFact(Needs.Redis)]
+    public async Task Export_is_refused_only_if_Redis_has_refused_all_of_its_writes()
+    {
+        await using var server = await RealRedis.StartAsync();
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var client = FirecloudClient.For(cluster.System(0));
+        await client.PutAsync("string", "v");
+        await client.HashSetAsync("hash", "field", "v");
+        _address = cluster.GetEndpoint(0);
+        var url = $"redis://127.0.0.1:{server.Port}";
+
+        await redis.ExecuteAsync("ACL", "SETUSER", "default", "-@write");
+        Assert.Matches("NOPERM.*another Redis user", $"{(await RunAsync(3, "export", url))[^1]["message"]}");
+        await redis.ExecuteAsync("ACL", "SETUSER", "default", "+set");
+        await RunAsync(4, "export", url);
+    }
+
     [ConditionalFact(Needs.Redis), Trait("Category", "Soak")]
     public async Task Import_moves_a_million_keys_although_it_is_killed_once()
     {

@@ -4,6 +4,7 @@ using Firecloud.Client.Backup;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Backup;
@@ -99,6 +100,28 @@ public sealed class LostCellTests : IDisposable
         Assert.Null(await client.GetAsync(moved[1]));
         foreach (var key in moved[2..].Concat(GetKeys(map, 0)))
             Assert.Equal("old", (await client.GetAsync(key))?.Text);
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Restore_of_a_lost_cell_is_refused_without_admin_rights()
+    {
+        const string Secrets = $$"""
+            firecloud.security { secrets = ["{{TestSecrets.Members}}"], client-secrets = ["{{TestSecrets.Clients}}"] }
+            """;
+        await using var cluster = await InProcessCluster.StartAsync([1], $"{TestCells.FastMoves}\n{Secrets}", spares: 7);
+        await cluster.AddCellAsync(1);
+        await cluster.BalanceAsync();
+        await cluster.CrashAsync(0);
+        cluster.StartNode(0);
+        var options = new FirecloudClientOptions { Secret = TestSecrets.Clients };
+        await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(5)], options);
+        var restore = new CellRestore(client, 0) { AllowsOtherCluster = true };
+
+        var refusal = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
+            restore.RunAsync(WriteForeignBackup(), null, default)
+        );
+
+        Assert.Contains("--secret-file", refusal.Message, StringComparison.Ordinal);
     }
 
     private static Task<FirecloudClient> ConnectAsync(InProcessCluster cluster, int node) =>

@@ -89,6 +89,8 @@ public sealed class TransferTests
     {
         public double Fraction => 0;
 
+        public bool MayHaveChanged => true;
+
         public int Deleted { get; private set; }
 
         public IAsyncEnumerable<SourceRecord> ReadAsync() =>

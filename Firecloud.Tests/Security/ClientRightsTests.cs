@@ -14,6 +14,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Backup;
 using Firecloud.Tests.Client;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
@@ -89,6 +90,37 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
             var source = new ClusterKeys(App, cluster, default) { Prefixes = [Encoding.UTF8.GetBytes(prefix)], IsSource = true };
             return await source.ReadAsync().CountAsync();
         }
+    }
+
+    [Fact]
+    public async Task Import_and_restore_report_an_unknown_outcome_only_if_they_have_written_a_key()
+    {
+        await AssertDeniedAsync(() => ImportAsync(fixture.Reader, "app:imported"), "grant write rights");
+        await AssertDeniedAsync(() => ImportAsync(App, "private"), "outside the key prefixes");
+        await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => ImportAsync(App, "app:imported", "private"));
+
+        var directory = Directory.CreateTempSubdirectory("firecloud-backup-");
+        try
+        {
+            using var writer = new BackupWriter(Path.Combine(directory.FullName, "backup"));
+            writer.WriteHeader(new BackupHeader(1, DateTimeOffset.UtcNow, 1, 256, [("a:1", 1)]));
+            writer.Add(new BackupRecord(Make.Bytes("app:imported"), [1], default, 0));
+            var file = writer.Complete(DateTimeOffset.UtcNow, new Ballot(1, 1, 0, 1)).File;
+            foreach (var client in new[] { fixture.Reader, App })
+            {
+                await AssertDeniedAsync(
+                    () => FirecloudBackup.RestoreAsync(client, file, overwrite: true, ignoreVersions: true),
+                    "members' secret"
+                );
+            }
+        }
+        finally
+        {
+            directory.Delete(recursive: true);
+        }
+
+        static Task ImportAsync(FirecloudClient client, params string[] keys) =>
+            TreeSamples.ImportAsync(client, keys.Select(key => new BackupRecord(Make.Bytes(key), [1], default, 0)));
     }
 
     [Fact]

@@ -197,7 +197,7 @@ internal static partial class MigrationCommands
                 }
                 catch (ImportLineException e)
                 {
-                    var (status, consequence, code) = transfer.HasStartedWriting
+                    var (status, consequence, code) = target.MayHaveChanged
                         ? ("unknown", "All preceding keys were imported.", ExitCodes.Unknown)
                         : ("refused", "No keys were written.", ExitCodes.BadInput);
                     var hint = e.Line == 1 ? $" {OtherFormats}" : "";

@@ -69,7 +69,10 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
         var deleted = policy.DeletesExtraKeys ? extra : 0;
         var kept = target.KeepsExistingKeys ? different : 0;
         if (policy.IsDryRun)
+        {
+            await transfer.CheckTargetAsync(policy.DeletesExtraKeys);
             return () => PrintChanges(transfer, kept, $"Would write {Printer.FormatCount(toWrite, "key")} and delete {deleted}");
+        }
         HasStartedWriting = true;
         await ShowProgressAsync(progress => transfer.WriteAsync(policy.StepName, policy.DeletesExtraKeys, progress));
         // A key that is in use, such as a queue, can be absent during the comparison and exist again a moment later.
