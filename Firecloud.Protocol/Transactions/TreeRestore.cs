@@ -46,7 +46,7 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
     /// collection, so the restore need not register as a running backup.
     /// </summary>
     public IEnumerable<Phase> CommitWithPages(Operation put, IEnumerable<TreePage> pages, int timeoutMs, long priority) =>
-        Commit(put, attempt => PutPages(attempt, pages), timeoutMs, priority);
+        Commit(put, attempt => PutPages(attempt, pages, put.IsBulk), timeoutMs, priority);
 
     private IEnumerable<Phase> Commit(
         Operation put,
@@ -85,14 +85,15 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
             attempt.Abort(Unregistered);
     }
 
-    private IEnumerable<Phase> PutPages(TransactionAttempt attempt, IEnumerable<TreePage> pages)
+    private IEnumerable<Phase> PutPages(TransactionAttempt attempt, IEnumerable<TreePage> pages, bool isBulk)
     {
         attempt.ReserveLockTime(PageWriter.EstimatePutMs(pages.Select(page => page.Value)));
         if (attempt.HasFailed)
             yield break;
         // Use a new tree ID, because garbage collection may be about to delete the pages of an earlier attempt.
         TreeId = context.Rules.Transactions.GetRestoredTreeId(context.CreateRandomId());
-        foreach (var round in pages.Select(CreatePagePut).Chunk(PageSet.MaxPagesPerRound))
+        var writes = pages.Select(CreatePagePut).Select(page => (page.Key, page.Operation with { IsBulk = isBulk }));
+        foreach (var round in writes.Chunk(PageSet.MaxPagesPerRound))
         {
             var puts = new Phase(round, attempt.RemainingUntilCommitMs) { IsUrgent = true };
             yield return puts;

@@ -23,7 +23,7 @@ internal static class GatewayCodec
     private const byte ReturnsOld = 1;
     private const byte ReturnsExpiry = 2;
     private const byte ReturnsNew = 4; // Only in an update.
-    private const byte IsBulk = 4; // Only in a put or delete.
+    private const byte IsBulk = 4; // Only in a put, a delete or an update that creates a key.
     private const byte IsSpeculative = 4; // Only in a Lock or Peek.
     private const byte ExpiresFromNow = 8;
     private const byte IsLease = 16;
@@ -267,6 +267,8 @@ internal static class GatewayCodec
         var offset = HasOffset(change) ? reader.ReadInt32() : 0;
         var rule = (ExpiryRule)reader.ReadEnum((byte)ExpiryRule.Renew);
         var expiresAt = rule == ExpiryRule.At ? reader.ReadSigned() : 0;
+        // The sender of such an update knows the new value. A node of version 1.0 returns it anyway, which is harmless.
+        var createsKey = condition == UpdateCondition.Absent && change == UpdateChange.Set;
         var update = new Update
         {
             If = condition,
@@ -275,13 +277,14 @@ internal static class GatewayCodec
             WaitMs = waitMs,
             Expiry = rule,
             ExpiryIf = (ExpiryConditions)reader.ReadByte(),
-            ReturnsNew = (flags & ReturnsNew) != 0,
+            ReturnsNew = (flags & ReturnsNew) != 0 && !createsKey,
             RequiresString = (flags & RequiresString) != 0,
         };
         var operation = Operation.FromUpdate(update, value, expiresAt) with
         {
             Expected = expected,
             ExpectedVersion = version,
+            IsBulk = (flags & IsBulk) != 0 && createsKey,
             ReturnsOld = (flags & ReturnsOld) != 0,
             ReturnsExpiry = (flags & ReturnsExpiry) != 0,
             ExpiresFromNow = (flags & ExpiresFromNow) != 0,

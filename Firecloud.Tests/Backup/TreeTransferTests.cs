@@ -30,6 +30,21 @@ public sealed class TreeTransferTests
     }
 
     [Fact]
+    public void Unregistered_restore_writes_its_pages_as_bulk_work()
+    {
+        HashSet<bool> marks = [];
+        _store.Intercept = (key, operation) =>
+        {
+            if (PageKeys.Contains(key.Span))
+                marks.Add(operation.IsBulk);
+            return null;
+        };
+        Run(new TreeRestore(_store.Context, Key).CommitWithPages(BuildSet(200) with { IsBulk = true }, _builder.Pages, 1000, 1));
+
+        Assert.True(Assert.Single(marks));
+    }
+
+    [Fact]
     public void Unregistered_restore_locks_the_key_and_uses_a_new_tree_ID_in_each_attempt()
     {
         var (restore, lockCount, attempts) = (new TreeRestore(_store.Context, Key), 0, new Dictionary<UInt128, int>());

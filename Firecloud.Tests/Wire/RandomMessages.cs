@@ -409,6 +409,8 @@ internal sealed class RandomMessages(Random random)
             ReturnsNew = NextBool(),
             RequiresString = NextBool(),
         };
+        if (update is { If: UpdateCondition.Absent, Change: UpdateChange.Set })
+            update = update with { ReturnsNew = false }; // The flag marks bulk work in such an update.
         if (update.If == UpdateCondition.AbsentOrWait)
             update = update with { WaitMs = random.Next() };
         if (update.Change is UpdateChange.SetRange or UpdateChange.SetBit)

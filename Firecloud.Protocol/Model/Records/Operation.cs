@@ -132,8 +132,8 @@ internal record Operation
     public bool IsRestore { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether a put or delete belongs to a bulk job, such as an import, which has lower priority than
-    /// client requests.
+    /// Gets a value indicating whether a put, a delete or an update that creates a key belongs to a bulk job, such as an import,
+    /// which has lower priority than client requests.
     /// </summary>
     public bool IsBulk { get; init; }
 
