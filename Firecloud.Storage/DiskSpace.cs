@@ -82,8 +82,9 @@ internal sealed class DiskSpace
     public long HeadroomBytes => _isFull ? 0 : Math.Max(0, FreeBytes - FullThresholdBytes);
 
     /// <summary>
-    /// Gets the size at which a batch must stop growing, in bytes. The thresholds cover only batches below W. A larger one takes
-    /// its space twice until it is flushed, and several such batches can follow one measurement.
+    /// Gets the maximum size of a write batch, in bytes. The limit is needed because the free-space thresholds assume batches
+    /// smaller than one write buffer. A larger batch occupies twice its size until it is flushed, and several batches can be
+    /// written between two measurements of the free space.
     /// </summary>
     public long MaxBatchBytes => Math.Max(_writeBufferBytes / 2, HeadroomBytes / 8);
 

@@ -137,8 +137,8 @@ internal sealed class RocksDirectory : IDisposable
     }
 
     /// <summary>
-    /// Ends all flushes and compactions for good, and fails any write that waits for them. On a full disk, such a write would
-    /// never return.
+    /// Permanently stops all flushes and compactions, and fails any write that is waiting for them. On a full disk, such a write
+    /// would otherwise block forever.
     /// </summary>
     public void CancelBackgroundWork() => Native.Instance.rocksdb_cancel_all_background_work(_db.Handle, 0);
 

@@ -399,8 +399,8 @@ internal sealed class RocksRecordStore : IOpenStore
     internal void Flush() => _directory.Flush();
 
     /// <summary>
-    /// Waits for any sync in progress and closes the store. A sync that waits for a flush fails. Changes that were not synced
-    /// are lost, as in a crash.
+    /// Waits for any sync in progress and closes the store. If that sync is blocked on a RocksDB flush, it fails. Changes that
+    /// were not synced are lost, as in a crash.
     /// </summary>
     public void Dispose()
     {

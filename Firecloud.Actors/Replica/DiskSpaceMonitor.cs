@@ -48,8 +48,8 @@ internal sealed class DiskSpaceMonitor(
     }
 
     /// <summary>
-    /// Reports a disk that a sync has found full. Until the next periodic check, a repair could write more than the reserve
-    /// holds. This method can block on the disk.
+    /// Reports a full disk immediately if a sync has detected it. Otherwise, a repair could use up the reserved disk space before
+    /// the next periodic check. This method can block on the disk.
     /// </summary>
     public void ReportIfFilled()
     {

@@ -204,8 +204,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         frame.Release();
     }
 
-    // A comparison would make a member fetch the records that are still queued for it. A repair pass repeats its request until
-    // a large page has arrived, and each response would be another copy. A recovery is never delayed.
+    // Returns true for a repair request that must be ignored while data is still queued for the requester. Comparing Merkle trees
+    // would make the requester fetch the queued records again, and answering a retried page request would queue another copy of
+    // the page. Page requests from a recovering member are always served, so that it can vote again soon.
     private bool IsPrematureRepair(object message) =>
         message switch
         {

@@ -391,7 +391,7 @@ internal sealed class NodeContext
         set => _shared.GetControlPlaneStatus = value;
     }
 
-    /// <summary>Gets the members for which so much data waits in the transport that their responses may be late.</summary>
+    /// <summary>Gets the members whose outgoing transport queues are so long that their responses may be late.</summary>
     public MemberSet CongestedMembers
     {
         get
@@ -410,7 +410,8 @@ internal sealed class NodeContext
     /// </summary>
     public OutgoingFrame EncodeToSend(object message) => new(_codec.EncodeToSpan(message, ClusterId), MayBeOvertaken(message));
 
-    // These messages can hold a large commit. Requests can too, but a coordinator drops a batch that has been overtaken.
+    // Allow later frames to overtake the messages that can contain a large commit. Gateway requests can also contain one, but
+    // must stay in order, because a coordinator drops a batch of requests that arrives out of order.
     private static bool MayBeOvertaken(object message) =>
         message is ReplicaRequest or ReplicaResponse or RecordsResponse or RangePage;
 

@@ -209,7 +209,8 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
         }
     }
 
-    // A node does not respond to the command of a client that lacks admin rights, but it refuses a request for statistics.
+    // Checks for admin rights by requesting statistics. A node rejects that request with an error if the client lacks the rights,
+    // whereas it silently ignores an admin command.
     private async Task ThrowIfNotAdminAsync(CancellationToken stop)
     {
         var response = await client

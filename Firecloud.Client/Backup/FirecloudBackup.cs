@@ -214,7 +214,7 @@ internal static class FirecloudBackup
             ThrowIfPartial(summary.Header);
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         CheckLimits(summary, cluster);
-        // The final count needs admin rights, so a client without them must fail before it writes.
+        // Check for admin rights before writing anything, because counting the keys at the end of the restore requires them.
         await new RangeScanReader(client).GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
         var savedEpoch = Math.Max(summary.HighestEpoch, summary.Header.Epoch);
         var restored = 0L;

@@ -36,8 +36,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     public Action<byte[]>? OnKept { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether a write was applied or had an unknown outcome. A refusal that this class throws then
-    /// applies only to one key, and the caller must report an unknown outcome.
+    /// Gets a value indicating whether any write may have been applied. If so, the caller must report a later refusal as an
+    /// unknown outcome, because a refusal would imply that nothing was written.
     /// </summary>
     public bool MayHaveWritten { get; private set; }
 

@@ -50,7 +50,9 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
         _raisedEpoch = target;
     }
 
-    /// <summary>Throws if <see cref="RaiseAboveAsync"/> would be refused, but changes nothing.</summary>
+    /// <summary>
+    /// Performs the checks of <see cref="RaiseAboveAsync"/> without raising the epoch, and throws if one fails.
+    /// </summary>
     public Task CheckAsync(uint savedEpoch, CancellationToken cancellationToken) =>
         CheckLowestEpochAsync(GetTarget(savedEpoch), cancellationToken);
 
@@ -96,7 +98,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
         }
     }
 
-    // Returns the lowest epoch of any shard, and throws if that epoch must not be raised to the given one.
+    // Returns the lowest epoch of any shard. Throws if it is unsafe to raise the cluster to the given epoch.
     private async Task<uint> CheckLowestEpochAsync(uint epoch, CancellationToken cancellationToken)
     {
         var reader = new RangeScanReader(client);

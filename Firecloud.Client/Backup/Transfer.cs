@@ -84,7 +84,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     public IEnumerable<(KeyStatus Status, byte[] Key, string Reason)> ReadFindings() =>
         _findings.Read().Chunk(3).Select(parts => ((KeyStatus)parts[0][0], parts[1], Encoding.UTF8.GetString(parts[2])));
 
-    /// <summary>Throws if <see cref="WriteAsync"/> would be refused before its first write, but changes nothing.</summary>
+    /// <summary>Performs the initial checks of <see cref="WriteAsync"/> without writing, and throws if one fails.</summary>
     public Task CheckTargetAsync(bool deletesExtraKeys)
     {
         CheckRights(deletesExtraKeys);

@@ -27,10 +27,12 @@ internal interface ITransferTarget : ITransferSource
     /// <summary>Gets a value indicating whether the transfer may have written or deleted a key.</summary>
     bool MayHaveChanged { get; }
 
-    /// <summary>Throws if the client is known to lack the right to write.</summary>
+    /// <summary>Throws if the client is known to have read-only access.</summary>
     void ThrowIfReadOnly() { }
 
-    /// <summary>Throws if <see cref="RaiseEpochAsync"/> would be refused, but changes nothing.</summary>
+    /// <summary>
+    /// Performs the checks of <see cref="RaiseEpochAsync"/> without raising the epoch, and throws if one fails.
+    /// </summary>
     Task CheckEpochAsync(uint sourceEpoch) => Task.CompletedTask;
 
     /// <summary>Returns the reason why the client may not access a key of the target, or null if none is known.</summary>

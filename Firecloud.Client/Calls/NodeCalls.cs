@@ -156,8 +156,8 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         }
     }
 
-    /// <summary>Returns the state of the transport's link to a member, and a task that completes when it changes.</summary>
-    /// <param name="node">The member's own address (host:port). The client must have connected.</param>
+    /// <summary>Returns whether the link to a member is up, and a task that completes when the link's state changes.</summary>
+    /// <param name="node">The member's own address (host:port). The client must already be connected to the cluster.</param>
     public (bool IsUp, Task Changed) GetLink(string node)
     {
 #pragma warning disable RS0030 // The actor system has started, because the client has connected.
@@ -171,12 +171,12 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     }
 
     /// <summary>
-    /// Sends a watch request to a member, and repeats it whenever the request or its response may have been lost. The repetitions
-    /// continue at growing intervals, because the member can notice the return of a link later than the client.
+    /// Sends a watch request to a member, and resends it whenever the request or its response may have been lost. Retries
+    /// continue at increasing intervals, because the member may detect a restored link later than the client does.
     /// </summary>
     /// <param name="node">The member's own address (host:port).</param>
     /// <param name="request">The request.</param>
-    /// <param name="isLongPoll">True if a slow response is normal, so that only a link failure causes a repetition.</param>
+    /// <param name="isLongPoll">True if a slow response is normal, so the request is resent only after a link failure.</param>
     /// <param name="timeout">The time to wait for a response, measured from the first request.</param>
     /// <param name="stop">A token that cancels the request.</param>
     /// <exception cref="FirecloudException">The node did not respond in time, or its response cannot be decoded.</exception>

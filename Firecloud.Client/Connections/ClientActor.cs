@@ -229,7 +229,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         if (home is null || (isRecreated && !CanContinue(home.Configuration, reply.Configuration)))
             CreateGateway(reply.Configuration);
         else if (isUnlinkedSeed && isOnlyNode)
-            _links!.AdoptHome(reply.Configuration); // All members that the client knows may have been replaced.
+            _links!.AdoptHome(reply.Configuration); // The known members may all have been replaced.
     }
 
     // Returns true if the gateway's cached state is still usable with a recreated cluster.

@@ -30,7 +30,7 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
     private readonly Member?[] _nodes = new Member?[seeds.Count];
     private readonly bool[] _isDiscovering = new bool[seeds.Count];
     private readonly HashSet<(string? Host, int? Port)> _verified = [];
-    private readonly Dictionary<(string? Host, int? Port), ulong> _refused = []; // The values are the nodes' cluster IDs.
+    private readonly Dictionary<(string? Host, int? Port), ulong> _refused = []; // Maps each address to its cluster ID.
     private readonly HashSet<ulong> _unrelatedClusters = [];
     private readonly HashSet<(string? Host, int? Port)> _everVerified = [];
 
@@ -113,8 +113,8 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
     }
 
     /// <summary>
-    /// Records that the client's cluster is still running. Another cluster at the address of a former member is therefore not its
-    /// successor, and must not be used during a later outage.
+    /// Records that the client's cluster is still running. Any other cluster found at a former member's address is then marked as
+    /// unrelated, so that the client does not mistake it for a recreated cluster during a later outage.
     /// </summary>
     /// <param name="isMember">A function that returns true for the address of a current member.</param>
     public void OnClusterResponded(Func<Member, bool> isMember)

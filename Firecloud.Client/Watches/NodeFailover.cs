@@ -62,7 +62,8 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
 
     private bool IsMember(string node) => store.Nodes.Map?.FindCell(cell)?.Members.Any(member => $"{member}" == node) != false;
 
-    // A slow response to a long poll does not indicate a failure. The poll is hedged only if its link fails and stays down.
+    // Waits until the long poll completes, or its link fails and stays down. A slow response is normal for a long poll, so it is
+    // not a reason to try another node.
     private async Task WaitWhileLinkIsUpAsync(string node, Task poll)
     {
         while (!poll.IsCompleted)
@@ -76,7 +77,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
         }
     }
 
-    // Sends hedged requests, so that a node that does not respond does not delay the watch until the request's timeout.
+    // Sends hedged requests, so that the watch can continue on another node before an unresponsive node times out.
     private async Task<WatchResponse> FindNodeAsync(
         WatchRequest request,
         List<(string Node, Task<object> Response)> pending,

@@ -19,7 +19,7 @@ internal sealed class RedisKeys : ITransferTarget
     private readonly bool _skipsEmptyDatabases; // A server may have fewer databases than Firecloud.
     private long _pendingBytes;
     private long _keysRead;
-    private long _possibleChanges; // The number of writes that were sent and are not known to have had no effect.
+    private long _possibleChanges; // The number of writes sent that may have changed data on the server.
 
     public RedisKeys(RedisSession session, RedisDatabase[] selected, SizeLimits limits)
     {

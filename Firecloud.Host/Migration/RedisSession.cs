@@ -12,7 +12,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     private const int TimeoutMs = 60_000;
     private const int ConnectTimeoutMs = 20_000;
 
-    // The errors that prove that the server has not run a command, with their remedies.
+    // The Redis errors that guarantee that the command was not executed, each with a suggested remedy.
     private static readonly (string Error, string Remedy)[] Refusals =
     [
         ("NOPERM", "Use another Redis user, or grant this permission."),
@@ -41,7 +41,9 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     public static bool IsServerError(Exception e, string text) =>
         e.InnerException is RedisServerException cause && cause.Message.Contains(text, StringComparison.Ordinal);
 
-    /// <summary>Returns true if an exception of <see cref="SendAsync"/> proves that the command had no effect.</summary>
+    /// <summary>
+    /// Returns true if an exception thrown by <see cref="SendAsync"/> guarantees that the command had no effect.
+    /// </summary>
     public static bool IsRefusal(Exception e) => GetRemedy(e.InnerException) is not null;
 
     public async Task ConnectAsync()

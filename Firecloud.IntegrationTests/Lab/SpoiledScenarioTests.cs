@@ -4,7 +4,10 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Tests when the harness repeats a scenario. The target is 250 ms, and the gap begins at 1,000 ms.</summary>
+/// <summary>
+/// Tests when the harness repeats a scenario because the machine stalled. In these tests, a client may go 250 ms without a
+/// response, and a longer gap begins at 1,000 ms.
+/// </summary>
 public sealed class SpoiledScenarioTests
 {
     private const long EndUs = 4_000_000;
@@ -20,15 +23,15 @@ public sealed class SpoiledScenarioTests
     [InlineData(false, 2000, 3000)] // At another time
     [InlineData(false, 500, 1100)] // Mostly before the gap
     [InlineData(false, 1100, 1200, 1100, 1200, 1120, 1220)] // Both cores and the disk at the same time
-    public void Scenario_is_spoiled_only_if_it_meets_its_target_without_the_stalls(bool expected, params int[] stallsMs) =>
+    public void Scenario_is_spoiled_only_if_machine_stalls_explain_the_missed_target(bool expected, params int[] stallsMs) =>
         Assert.Equal(expected, Run([Gap], [.. stallsMs.Chunk(2).Select(stall => Ms(stall[0], stall[1]))]).IsSpoiled);
 
     [Fact]
-    public void Stall_does_not_excuse_a_shorter_gap_at_another_time() =>
+    public void Scenario_misses_its_target_if_a_second_gap_occurs_outside_the_stall() =>
         Assert.Equal("missed a target", Run([Gap, Ms(2000, 2300)], [Stall]).Verdict);
 
     [Fact]
-    public void Stall_excuses_no_failure_and_no_client_error()
+    public void Scenario_with_a_failure_or_a_client_error_is_never_attributed_to_a_stall()
     {
         var spoiled = Run([Gap], [Stall]);
         Assert.False((spoiled with { CheckerVerdict = "Violation" }).IsSpoiled);
@@ -46,7 +49,7 @@ public sealed class SpoiledScenarioTests
     [InlineData("missed a target", "spoiled", "missed")]
     [InlineData("FAILED", "spoiled", "violation")]
     [InlineData("spoiled in every attempt", "spoiled", "spoiled", "spoiled")]
-    public async Task Repeater_repeats_only_a_spoiled_attempt_and_at_most_twice(string verdict, params string[] attempts)
+    public async Task Repeater_retries_up_to_twice_when_stalls_spoil_a_scenario(string verdict, params string[] attempts)
     {
         var remaining = new Queue<string>(attempts);
         var result = await ScenarioRepeater.RunAsync(_ =>

@@ -168,7 +168,7 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
     }
 
     [ConditionalFact(Needs.Redis)]
-    public async Task Export_is_refused_only_if_Redis_has_refused_all_of_its_writes()
+    public async Task Export_reports_a_refusal_only_if_Redis_refused_every_write()
     {
         await using var server = await RealRedis.StartAsync();
         await using var redis = await RespTestClient.ConnectAsync(server.Port);

@@ -9,7 +9,7 @@ namespace Firecloud.IntegrationTests.Processes;
 [Trait("Category", "Extended")]
 public sealed class ReleaseCheckTests : IDisposable
 {
-    // A stub records its name and its first argument, and then runs the file with its name in "hooks", if there is one.
+    // Each stub logs its name and first argument, and then runs the script of the same name in "hooks", if one exists.
     private const string CreateRepository = """
         mkdir -p .ci scripts docs bin hooks
         cp "$0"/scripts/{release-check,common,config}.sh scripts
@@ -42,7 +42,7 @@ public sealed class ReleaseCheckTests : IDisposable
     public void Dispose() => _repository.Dispose();
 
     [ConditionalFact(Needs.Git)]
-    public async Task Script_keeps_its_results_until_more_than_documentation_changes()
+    public async Task Script_reuses_earlier_results_if_only_documentation_has_changed()
     {
         await RunAsync(CreateRepository);
         var first = await RunAsync("git tag v1.1.0 && git rev-parse --short=8 HEAD");
@@ -70,7 +70,7 @@ public sealed class ReleaseCheckTests : IDisposable
     }
 
     [ConditionalFact(Needs.Git, Needs.Setsid)]
-    public async Task Script_stops_all_processes_when_it_is_interrupted_and_resumes_with_that_check()
+    public async Task Interrupted_script_stops_its_processes_and_the_next_run_resumes_at_the_interrupted_check()
     {
         await RunAsync(CreateRepository);
         await File.WriteAllTextAsync(PathOf("hooks/lab.sh"), "setsid sh -c 'echo $$ > hooks/id; exec sleep 600' & wait");

@@ -58,7 +58,7 @@ public class FullDiskTests
     }
 
     [ConditionalFact(Needs.Mount)]
-    public async Task Node_that_has_missed_more_writes_than_its_disk_holds_keeps_a_small_reserve()
+    public async Task Repair_leaves_some_disk_space_free_when_the_missed_writes_exceed_the_disk_capacity()
     {
         const string Settings = "firecloud.advanced.storage { write-buffer = 2 MiB, reserve = 6 MiB }";
         using var disk = new SmallDisk(40);

@@ -83,9 +83,9 @@ public sealed class RocksFullDiskTests : IDisposable
     }
 
     [ConditionalFact(Needs.Mount)]
-    public async Task Store_can_be_closed_while_a_write_waits_for_a_flush_that_has_no_space()
+    public async Task Store_can_be_closed_while_a_full_disk_blocks_a_write()
     {
-        // The low rate delays the failure of the first flush until both write buffers are full.
+        // Limit the write rate, so that the first flush fails only after both write buffers are full.
         var store = _fixture.Open(
             _fixture.Options with
             {

@@ -53,7 +53,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     private MemberSet _activeMembers;
     private long _nowMs;
     private long? _epochStartMs;
-    private uint _discardedEpoch; // The highest known epoch of a member that a forced recovery has discarded, or 0.
+    private uint _discardedEpoch; // The highest epoch seen on a member discarded by a forced recovery, or 0.
     private long _lastPollMs = long.MinValue / 2;
     private StepState _state;
     private (ConfigurationRecord? Record, long AtMs) _lastBroadcast;
@@ -127,8 +127,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     }
 
     /// <summary>
-    /// Handles the configuration that another node has installed. If a forced recovery has discarded it although its epoch is
-    /// higher, the cluster skips past that epoch. Empty members follow the highest epoch, and would otherwise never recover.
+    /// Handles a configuration that another node has installed. If that node was discarded by a forced recovery but has a higher
+    /// epoch, the cluster moves to an even higher epoch. This lets members with empty stores recover, because they follow the
+    /// configuration with the highest epoch.
     /// </summary>
     public void OnConfigurationReceived(Configuration other)
     {
@@ -305,7 +306,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             && _nowMs - _epochStartMs >= MaxLogPauseMs
         )
             next ??= MapChange.SetLogPaused(newest, false, _rules);
-        // A suspended cell compares its epoch with incarnations, and chooses a new epoch when it resumes.
+        // Move past the discarded member's epoch unless the cell is suspended. A suspended cell must keep its epoch, because it
+        // compares the epoch with incarnation numbers. It chooses a new epoch when it resumes.
         if (newest.Configuration.Epoch <= _discardedEpoch && !newest.Configuration.Placement.IsSuspended)
             next ??= newest.WithEpoch(_discardedEpoch + Epochs.ForcedRecoveryJump);
         if (next is null)

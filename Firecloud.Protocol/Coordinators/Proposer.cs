@@ -261,8 +261,8 @@ internal sealed class Proposer
     public KeyState? Expire(Key key) => ShouldHandleMaintenance(key, out var owner) ? owner.Expire(key) : null;
 
     /// <summary>
-    /// Withdraws the overdue locks whose large commit is on its way to the replicas. They are reported again later. A fence would
-    /// time out behind the commit, and its retry would store the failed condition, which replicates the commit once more.
+    /// Postpones the resolution of overdue locks whose transaction is still replicating a large commit. An attempt to abort such
+    /// a transaction would time out behind the commit, and retrying the attempt would replicate the commit a second time.
     /// </summary>
     public void SpareCommittingLocks()
     {

@@ -32,7 +32,7 @@ internal sealed class Contention
     /// <param name="flow">The flow that is charged for the work.</param>
     /// <param name="nowMs">The current time.</param>
     /// <param name="extensionMs">The time by which the protection of other users is extended.</param>
-    /// <param name="isIgnored">Returns true for the ID of a principal that needs no protection, or is null.</param>
+    /// <param name="isIgnored">An optional predicate that selects the principals for which the flow need not pause.</param>
     public bool MustYield(Flow flow, long nowMs, int extensionMs = 0, Predicate<ulong>? isIgnored = null) =>
         _local.HasOtherThan(flow.PrincipalId, nowMs - extensionMs, isIgnored)
         || _remote.HasOtherThan(flow.PrincipalId, nowMs, isIgnored)
@@ -82,13 +82,14 @@ internal sealed class Contention
             _remote.Protect(id, nowMs, MaxProtectedMs);
     }
 
-    // The users whose protection lasts longest.
+    // Tracks the recently active users, and how long each is protected from other users' heavy work. When the table is full, it
+    // keeps the users whose protection ends last.
     private sealed class RecentUsers
     {
         private const int Capacity = 8;
 
         private readonly User[] _users = [.. Enumerable.Repeat(new User(0, long.MinValue, long.MinValue), Capacity)];
-        private long _displacedUntilMs = long.MinValue; // The protection of the users who did not fit.
+        private long _displacedUntilMs = long.MinValue; // The latest protection deadline of any user evicted from the table.
 
         // Calls within the same millisecond count once, because a single command can consist of many requests.
         public void Protect(ulong id, long nowMs, int durationMs)
@@ -124,7 +125,7 @@ internal sealed class Contention
             return [.. ids];
         }
 
-        // Returns the index of the user, or else of the user whose protection ends first.
+        // Returns the index of the user's entry. If there is none, returns the index of the entry that expires first.
         private int FindSlot(ulong id)
         {
             var first = 0;

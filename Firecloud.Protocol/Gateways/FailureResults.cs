@@ -116,7 +116,7 @@ internal static class FailureResults
             cause
             + string.Concat(unreachable.Select(i => DescribePurgeRemedy($"{route.Configuration.Members[i]}") + " "))
             + "Run 'firecloud status' to find the full disks or in-memory stores, and delete keys or add capacity. "
-            + "The space of deleted keys is freed only after a few seconds, and after any running backup.";
+            + "Space from deleted keys becomes available after a few seconds, or once any running backup has finished.";
         return Create(pending, RefusalCode.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }
 

@@ -29,7 +29,7 @@ internal readonly record struct HealthSample
     /// <summary>Gets a value indicating whether the process used about one core or more.</summary>
     public bool IsBusy { get; init; }
 
-    /// <summary>Gets a value indicating whether so much data waits to be sent that it delays the heartbeats.</summary>
+    /// <summary>Gets a value indicating whether the node's send queues are long enough to delay heartbeats.</summary>
     public bool IsCongested { get; init; }
 
     public bool IsDiskStalled { get; init; }
@@ -95,7 +95,8 @@ internal sealed class HealthMonitor(HealthLimits limits)
         _pause.Add(sample.PauseMs);
         _busy.Add(sample.IsBusy ? 1 : 0);
         var nearestMs = others.IsEmpty ? 0 : others.Min(member => _peers[member].RoundTripMs);
-        // The node's own data would delay the heartbeats of any other owner too.
+        // Ignore increases in the round-trip time while this node's send queues are congested. Demoting the node would not help,
+        // because the same traffic would congest the next shard owner.
         _roundTrip.Add(sample.IsCongested ? Math.Min(nearestMs, _roundTrip.Value) : nearestMs);
         _hasSlowRoundTrip = IsMuchLonger(nearestMs, _roundTrip.Value);
 

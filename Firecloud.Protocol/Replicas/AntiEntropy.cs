@@ -430,7 +430,8 @@ internal sealed class AntiEntropy(
             missing = Math.Max(0, missing - 1);
     }
 
-    // A member that lacks a large commit is usually still receiving it from the owner, and the commit is removed soon afterwards.
+    // Anti-entropy skips large commit records, because a member that lacks one is usually still receiving it from the owner, and
+    // the record is deleted soon afterwards.
     private static bool IsLargeCommit(Key key, Record record) =>
         record.Value?.Length > SizeLimits.MaxLogBytes && TransactionKeys.IsSlot(key.Span);
 

@@ -18,7 +18,8 @@ internal static class ConfigurationSuccessors
             && ListsDiscardedStore(record.Configuration, store.Configuration?.Configuration ?? installed)
         )
             return false;
-        // An empty store may itself have adopted a discarded configuration, so it needs stronger evidence to ignore another one.
+        // A recovering store rejects the new configuration only if its stored configuration has discarded the new one and not
+        // also the reverse, because the stored configuration may itself have come from a discarded member.
         if (store.Configuration is { } stored && IsDiscardedBy(record.Configuration, stored.Configuration))
             return false;
         if (installed.StoredPlacement is not { } own)
@@ -28,8 +29,8 @@ internal static class ConfigurationSuccessors
     }
 
     /// <summary>
-    /// Returns true if a configuration lists a store that the current one has discarded, but not the reverse. Two groups of
-    /// members can therefore never both consider the other one discarded.
+    /// Returns true if the other configuration lists a store that the current configuration has discarded. Returns false if the
+    /// reverse also holds, so that two groups of members never reject each other's configurations.
     /// </summary>
     public static bool IsDiscardedBy(Configuration other, Configuration current) =>
         other.Placement.Cell == current.Placement.Cell

@@ -30,8 +30,8 @@ internal interface IRecordStore
     bool IsDirty { get; }
 
     /// <summary>
-    /// Gets a value indicating whether the writes since the last sync started are as large as the free disk space allows. The
-    /// caller must then start a sync before it stores more records.
+    /// Gets a value indicating whether the pending write batch has reached the size limit set by the free disk space. If so, the
+    /// caller must start a sync before it stores more records.
     /// </summary>
     bool IsBatchFull => false;
 

@@ -99,8 +99,8 @@ internal sealed class Replica
     public bool IsSyncStalled { get; set; }
 
     /// <summary>
-    /// Gets a value indicating whether the disk may have no space for a larger sync. Until that sync starts, the replica drops
-    /// the requests that would wait for it, and copies no records.
+    /// Gets a value indicating whether the pending write batch has reached the size limit set by the free disk space. To avoid
+    /// filling the disk, the replica then drops requests that need a sync and stops copying records until the next sync starts.
     /// </summary>
     public bool IsBatchFull => _store.IsBatchFull;
 

@@ -15,7 +15,8 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
     // sum must stay below LeaderGraceMs, after which shard owners may abort the other, prepared parts.
     private const int LeaderTimeoutMs = SlotFence.LeaderGraceMs * 2 / 5;
 
-    // The finish phase overtakes waiting requests, so a large one runs in steps that leave half of a gateway's window free.
+    // The maximum number of bytes sent in one step of a commit's finish phase. That phase has priority over queued requests, so
+    // the limit keeps half of the gateway's send window free for them.
     private const int MaxFinishBytes = 1 << 20;
 
     private bool _freesSpace;

@@ -267,7 +267,8 @@ internal static class GatewayCodec
         var offset = HasOffset(change) ? reader.ReadInt32() : 0;
         var rule = (ExpiryRule)reader.ReadEnum((byte)ExpiryRule.Renew);
         var expiresAt = rule == ExpiryRule.At ? reader.ReadSigned() : 0;
-        // The sender of such an update knows the new value. A node of version 1.0 returns it anyway, which is harmless.
+        // In an update that creates a key, the ReturnsNew bit marks bulk work, because the sender already knows the new value. A
+        // version 1.0 node still reads the bit as ReturnsNew and returns the value, which is harmless.
         var createsKey = condition == UpdateCondition.Absent && change == UpdateChange.Set;
         var update = new Update
         {

@@ -21,12 +21,12 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
     /// </summary>
     public static readonly TimeSpan MaxPause = TimeSpan.FromMilliseconds(20);
 
-    // A request may wait for each connection that uses a time slice of its own outside the queue, which slows its user's request
-    // rate. The period after a request during which other users' work must pause therefore grows by this much for each of them.
+    // After a user's request, other users' heavy work pauses for a period, which grows by this amount for each busy connection
+    // that also runs outside the queue. Each such connection can delay the user's next request by one time slice.
     private const int ExtensionMsPerFlow = 2;
     private const int MaxCountedFlows = 200;
 
-    // A user is lighter than another if its recent turns have taken less than this fraction of the other's time.
+    // A user counts as lighter than another user if the ratio of their recent processing times is below this value.
     private const double LighterUsageRatio = 0.5;
 
     private static readonly TimeSpan UsageHalvingTime = TimeSpan.FromMilliseconds(250);
@@ -38,9 +38,9 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
 
     private readonly FairQueue<Turn> _turns = new(); // Also the monitor on which the threads wait.
     private readonly Dictionary<string, int> _runningByPrincipal = [];
-    private readonly Dictionary<ulong, TimeSpan> _usageByPrincipalId = []; // The time of recent turns, which decays.
-    private readonly HashSet<Flow> _recentFlows = []; // The flows that have had a turn after a slice since the last sweep.
-    private int _queuedSliceCount; // The number of queued turns that follow a slice.
+    private readonly Dictionary<ulong, TimeSpan> _usageByPrincipalId = []; // Recent processing time, decayed periodically.
+    private readonly HashSet<Flow> _recentFlows = []; // The flows that ran a turn with FollowsSlice since the last sweep.
+    private int _queuedSliceCount; // The number of queued turns whose flow has already used a time slice outside the queue.
     private int _busyFlowCount;
     private int _threadCount;
     private int _runningCount;
@@ -70,7 +70,7 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
     /// <param name="cost">The processor time for which the flow is charged.</param>
     /// <param name="spentElsewhere">The time that the work took on other threads, which also lengthens a pause.</param>
     /// <param name="isObsolete">Returns true if the turn should be dropped. Null if only closing the flow drops it.</param>
-    /// <param name="followsSlice">True if the flow has used a time slice of its own on other threads.</param>
+    /// <param name="followsSlice">True if the flow has already run for a time slice outside this queue.</param>
     public Turn TakeTurn(
         Flow flow,
         TimeSpan cost,
@@ -186,7 +186,7 @@ internal sealed class FairWorkQueue(Contention contention, TimeProvider time) : 
             if (contention.MustYield(flow, time.MonotonicMs(), _busyFlowCount * ExtensionMsPerFlow, IsNotLighter))
                 Pause(worked / Parallelism);
 
-            // A pause stops the turns of all users, so it would only slow down a user who has about as much work here.
+            // Pause only for lighter users. A pause stops all queued work, so it would slow down an equally heavy user too.
             bool IsNotLighter(ulong id) => _usageByPrincipalId.GetValueOrDefault(id) >= usage * LighterUsageRatio;
         }
     }

@@ -77,7 +77,7 @@ public abstract class ConversationTestKit : TestKit
 
     private protected PeerProbe Client { get; }
 
-    /// <summary>Gets or sets the members for which a large frame waits in the transport.</summary>
+    /// <summary>Gets or sets the members whose links are simulated as congested by a large frame.</summary>
     private protected MemberSet Congested { get; set; }
 
     /// <summary>Gets the index of the member on which the actor under test runs.</summary>

@@ -76,7 +76,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     }
 
     [Theory, InlineData(false, true, 1), InlineData(true, true, 0), InlineData(true, false, 1)]
-    public void Large_frame_in_transit_postpones_the_pages_of_a_repair_but_not_of_a_recovery(
+    public void Replica_serves_recovery_pages_but_postpones_repair_pages_while_sending_a_large_frame(
         bool isSending,
         bool isVoting,
         int pages
@@ -93,7 +93,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Frame_of_an_Accept_may_be_overtaken_but_not_that_of_a_gateway()
+    public void Accept_frames_may_be_overtaken_but_gateway_frames_stay_in_order()
     {
         var accept = new ReplicaRequest(Master, 1, MasterBallot.Boot, [Accept(MasterBallot, sequence: 1, "v")]);
         var put = new RequestBatch(1, 1, [Make.Request(1, Make.Put("v"))]);

@@ -49,7 +49,7 @@ public sealed class MemberDiscoveryTests
     }
 
     [Fact, Trait("Category", "Extended")]
-    public async Task Client_follows_a_cluster_that_is_recreated_at_its_original_addresses_after_its_only_seed_was_replaced()
+    public async Task Client_finds_a_recreated_cluster_through_a_seed_that_had_left_the_old_cluster()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], spares: 1);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(2));
@@ -67,7 +67,7 @@ public sealed class MemberDiscoveryTests
     }
 
     [Fact, Trait("Category", "Extended")]
-    public async Task Client_does_not_switch_to_a_cluster_that_took_over_the_address_of_its_replaced_seed()
+    public async Task Client_ignores_an_unrelated_cluster_that_reuses_the_address_of_a_former_seed()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], spares: 1);
         using var log = new RecordingLog();
@@ -76,7 +76,8 @@ public sealed class MemberDiscoveryTests
         await ReplaceSeedAsync(cluster, client);
         cluster.StartNode(2, $"firecloud {{ node = 0, members = [\"{seed}\"], votes = [1] }}");
         await log.WaitForAsync(LogLevel.Error, "is not used");
-        // The client publishes a new membership after each response, and ignores the other cluster from now on.
+        // Wait for several membership updates. Each shows that the original cluster is running, so the client ignores the other
+        // one.
         for (var i = 0; i < 3; i++)
         {
             var before = client.Nodes.Membership;

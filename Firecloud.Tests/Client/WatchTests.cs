@@ -107,7 +107,7 @@ public sealed class WatchTests
 
     [Theory, Trait("Category", "Extended")]
     [InlineData(1, false), InlineData(1, true), InlineData(3, true)]
-    public async Task Watch_resumes_before_a_lost_request_times_out_when_any_link_is_up(int members, bool hasStarted)
+    public async Task Watch_retries_a_lost_request_as_soon_as_any_node_is_reachable(int members, bool hasStarted)
     {
         await using var cluster = await InProcessCluster.StartAsync([.. Enumerable.Repeat(1, members)]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
@@ -143,7 +143,7 @@ public sealed class WatchTests
     }
 
     [Fact]
-    public async Task ReadClusterId_asks_the_next_node_before_a_request_times_out()
+    public async Task ReadClusterId_tries_the_next_node_without_waiting_for_a_timeout()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
         using var silent = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));

@@ -82,7 +82,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         await PutAsync(0, "key", "value");
         await AwaitStatusAsync(0, s => s.Counters["storedKeys"] == 1);
 
-        // The master misses the epoch of a restore, and is then the only survivor.
+        // The master is down while a restore raises the epoch, and later becomes the only surviving member.
         await CrashAsync(0);
         await Cluster.ChangeMembersAsync(1, new MemberRequest(MembershipCommand.RaiseEpoch, "", "", (int)Epochs.RestoreJump));
         await AwaitStatusAsync(2, s => s.Epoch == Epochs.RestoreJump);
@@ -94,7 +94,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         await Cluster.Node(1).ForceRecoveryAsync(Timeout);
         await AwaitVotesAsync(3, 0, 1);
 
-        // The empty member 3 reaches the discarded member 2 first.
+        // Member 3 restarts with an empty store, and first contacts member 2, which the forced recovery has discarded.
         await CrashAsync(0, 1);
         Cluster.Wipe(3);
         Start(2, 3);

@@ -47,7 +47,7 @@ public sealed class ClosedConnectionTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Server_stops_expensive_scripts_but_runs_cheap_ones_after_the_client_has_left()
+    public async Task Client_disconnect_stops_expensive_scripts_but_lets_cheap_scripts_run()
     {
         var responses = await SendAndLeaveAsync([
             CheapScript,
@@ -61,7 +61,7 @@ public sealed class ClosedConnectionTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Exec_compiles_no_long_script_and_writes_nothing_when_its_client_has_left_and_no_allowance_remains()
+    public async Task Exec_from_a_disconnected_client_rejects_a_long_script_once_the_time_budget_is_used_up()
     {
         var text = $"return 1 --{new string('x', 2000)}";
         string[][] transaction =
@@ -80,7 +80,7 @@ public sealed class ClosedConnectionTests : IAsyncLifetime
     }
 
     [Fact]
-    public void Allowance_is_renewed_after_a_second_without_expensive_scripts()
+    public void Time_budget_for_abandoned_scripts_is_reset_after_one_idle_second()
     {
         var abandoned = Scripts.Abandoned;
         Assert.True(abandoned.TryCharge(TimeSpan.FromMilliseconds(400), nowMs: 400, "slow"));
@@ -92,16 +92,16 @@ public sealed class ClosedConnectionTests : IAsyncLifetime
     }
 
     [LinuxFact]
-    public async Task Server_notices_that_a_client_has_left_when_unread_input_precedes_the_end_of_the_stream()
+    public async Task Server_detects_a_disconnect_even_if_unread_input_remains()
     {
-        // The pipeline exceeds the input that the connection reads ahead, but fits into the kernel's buffer.
+        // The pipelined commands exceed the connection's read-ahead limit, but fit into the kernel's socket buffer.
         var responses = await SendAndLeaveAsync([.. Enumerable.Repeat<string[]>(["ECHO", new string('x', 1000)], 70)]);
 
         Assert.Equal(70, responses.Length);
     }
 
     [LinuxFact]
-    public async Task Server_applies_the_writes_that_have_arrived_before_a_reset()
+    public async Task Writes_received_before_a_connection_reset_are_still_applied()
     {
         using (
             await SendWhileBusyAsync([
@@ -138,7 +138,7 @@ public sealed class ClosedConnectionTests : IAsyncLifetime
         return [.. responses.Skip(1)];
     }
 
-    // The commands wait behind an expensive one until the returned object is disposed.
+    // Sends commands that stay queued behind an expensive command until the returned object is disposed.
     private async Task<IDisposable> SendWhileBusyAsync(string[][] commands)
     {
         var occupation = await RespFairnessTests.OccupyAsync(_server.Work);

@@ -73,7 +73,7 @@ public sealed class RespFairnessTests
     }
 
     [Theory, InlineData(false), InlineData(true)]
-    public async Task FairWorkQueue_protects_a_request_for_longer_only_if_connections_work_outside_the_queue(bool followsSlice)
+    public async Task FairWorkQueue_extends_its_pause_period_only_for_connections_with_unqueued_work(bool followsSlice)
     {
         var time = new FakeTimeProvider();
         using var work = new FairWorkQueue(new(), time) { Parallelism = 1 };

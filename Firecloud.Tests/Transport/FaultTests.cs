@@ -77,9 +77,9 @@ public class FaultTests(ITestOutputHelper output)
     }
 
     [Fact, Trait("Category", "Extended")]
-    public async Task System_reconnects_to_a_failed_peer_when_its_wall_clock_is_set_back()
+    public async Task System_reconnects_to_a_failed_peer_after_the_local_clock_is_set_back()
     {
-        // Akka reads the real clock, so a long gate imitates one whose deadline has moved into the future.
+        // Akka reads the real clock, so simulate the effect of setting it back by blocking reconnection for an hour.
         await using var system = UdpSystem.Start(hocon: "akka.remote.retry-gate-closed-for = 1 h");
         var clock = new ManualWallClock();
         var port = FreePorts.Udp(1)[0];

@@ -410,7 +410,7 @@ internal sealed class RandomMessages(Random random)
             RequiresString = NextBool(),
         };
         if (update is { If: UpdateCondition.Absent, Change: UpdateChange.Set })
-            update = update with { ReturnsNew = false }; // The flag marks bulk work in such an update.
+            update = update with { ReturnsNew = false }; // In a key-creating update, this bit encodes IsBulk.
         if (update.If == UpdateCondition.AbsentOrWait)
             update = update with { WaitMs = random.Next() };
         if (update.Change is UpdateChange.SetRange or UpdateChange.SetBit)

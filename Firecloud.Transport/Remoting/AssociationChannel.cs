@@ -33,7 +33,7 @@ internal sealed class AssociationChannel(LinkBudget budget, SendPump pump, Actio
     /// <param name="isHandshake">
     /// True for Akka's handshake, which is queued even if the peer is unreachable, because Akka does not repeat it.
     /// </param>
-    /// <param name="isBackground">True if later messages overtake this one.</param>
+    /// <param name="isBackground">True to send the message at low priority, so that later messages can overtake it.</param>
     public bool Write(
         Association association,
         ReadOnlyMemory<byte> message,

@@ -46,7 +46,7 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
     /// </summary>
     internal bool MayBeFromClient { get; set; }
 
-    /// <summary>Gets whether later frames may arrive first, which the transport uses only if this frame is large.</summary>
+    /// <summary>Gets whether later frames may be delivered before this one. The transport reorders only large frames.</summary>
     internal bool MayBeOvertaken { get; init; }
 
     /// <summary>Gets whether Akka has serialized this frame.</summary>

@@ -10,7 +10,7 @@ namespace Firecloud.Transport.Remoting;
 /// <param name="actor">Akka's unwrapped reference to the remote actor.</param>
 internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorRefBase
 {
-    // On a link of 100 Mbit/s, this much data for each of three peers takes 250 ms.
+    // The queue size at which a link counts as congested. Sending this much to each of three peers takes 250 ms at 100 Mbit/s.
     private const int CongestedBytes = 1 << 20;
 
     private readonly byte[] _path = GetRecipientPath(actor);
@@ -23,7 +23,7 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
     /// <inheritdoc/>
     public override ActorPath Path => actor.Path;
 
-    /// <summary>Gets whether so much data waits for the actor's node that its responses may be late.</summary>
+    /// <summary>Gets whether the send queue to the actor's node is so long that the node's responses may be late.</summary>
     public bool IsCongested => fastPath.FindHandle(actor.Path.Address) is { QueuedBytes: >= CongestedBytes };
 
     /// <summary>Gets whether a frame for the actor's node is being sent in fragments.</summary>

@@ -1,5 +1,5 @@
-// After a failed association, Akka.Remote drops the messages to that address until a deadline on the wall clock. If the clock is
-// set back, this gate stays closed for the same time.
+// After an association fails, Akka.Remote gates the address: it drops all messages to it until a wall-clock deadline. If the
+// clock is set back, the gate stays closed longer by the amount of the adjustment.
 //
 // Akka has no method that opens a gate. However, a quarantine replaces the gate, and it blocks only the process with the given
 // UID. This actor therefore quarantines a UID that no process has.
@@ -9,10 +9,10 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Remoting;
 
-/// <summary>Opens Akka.Remote's gates for the addresses that have failed recently, if the wall clock is set back.</summary>
+/// <summary>Lets Akka.Remote reconnect to recently failed (gated) addresses when the wall clock is set back.</summary>
 internal sealed class GateOpener : UntypedActor, IWithTimers
 {
-    /// <summary>A pattern for the warning with which Akka reports the quarantine.</summary>
+    /// <summary>A regular expression that matches the warning that Akka logs when this actor quarantines an address.</summary>
     public const string LogPattern = @"having UID \[-1\]";
 
     private const int UnusedUid = -1;
@@ -20,7 +20,8 @@ internal sealed class GateOpener : UntypedActor, IWithTimers
 
     private static readonly TimeSpan CheckInterval = TimeSpan.FromMilliseconds(200);
 
-    // Akka removes the expired gates at an interval of one second or twice their duration, whichever is longer.
+    // How long a failed address is tracked. This covers the gate's duration plus Akka's cleanup interval, which is one second or
+    // twice that duration, whichever is longer.
     private readonly long _gateLifetimeMs =
         2000 + (3 * (long)Context.System.Settings.Config.GetTimeSpan("akka.remote.retry-gate-closed-for").TotalMilliseconds);
     private readonly Dictionary<Address, long> _failedAtMs = [];

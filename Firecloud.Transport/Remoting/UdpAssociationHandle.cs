@@ -10,7 +10,8 @@ namespace Firecloud.Transport.Remoting;
 
 internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 {
-    // Smaller frames stay in order, because a replica applies deltas and log slots most cheaply in that order.
+    // The minimum size of a frame that later frames may overtake. Smaller frames stay in order, because a replica processes
+    // deltas and commit log entries most efficiently in the order in which they were sent.
     private const int MinBackgroundBytes = 2 << 20;
 
     private readonly AssociationChannel _owner;

@@ -173,7 +173,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
             if (_filled < 0 && !TryReadLength(ref data))
                 return false;
             if (_filled < 0)
-                // The length prefix is still incomplete, or has announced a fragment.
+                // No message body follows yet, because the length prefix is incomplete or marks a fragment.
                 continue;
             var count = Math.Min(data.Length, _length - _filled);
             if (_filled + count > _message.Length && !TryGrow(_filled + count))

@@ -2,7 +2,7 @@
 // followed by its bytes. A packet can carry any segment of the stream, so fragmentation, coalescing and retransmission need no
 // special handling.
 //
-// A background message is encoded in the same way, but its encoding enters the stream in fragments, between the other messages.
+// A background message has the same encoding, but is split into fragments that are interleaved with the other messages.
 //
 // TryWrite is thread-safe. The lock of the owning link protects all other methods.
 //
@@ -28,7 +28,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     /// <summary>The first protocol version whose receivers accept fragments.</summary>
     public const byte FragmentsVersion = 11;
 
-    /// <summary>The bit that marks a fragment in a length prefix. It exceeds the length of any message.</summary>
+    /// <summary>The bit that marks a fragment in a length prefix. No message is long enough to set this bit.</summary>
     public const int FragmentFlag = 1 << 29;
 
     private readonly record struct Message(long Start, ReadOnlyMemory<byte> Body, long Cost, bool IsPooled, bool IsFragment)
@@ -46,7 +46,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
 
     private const int FragmentBytes = 16 << 10;
 
-    // Other messages may use this many bytes between two fragments, so that they cannot starve a background message.
+    // The maximum number of bytes of other messages between two fragments. The limit keeps a background message from starving.
     private const int MaxBytesBetweenFragments = 4 * FragmentBytes;
 
     private readonly ConcurrentQueue<(ReadOnlyMemory<byte> Body, bool IsPooled)> _pending = new();
@@ -95,7 +95,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     /// <param name="isPooled">
     /// True if the message exclusively owns an array from the shared pool, which is returned after the message is acknowledged.
     /// </param>
-    /// <param name="isBackground">True if later messages overtake this one. Its array is never returned to the pool.</param>
+    /// <param name="isBackground">True if later messages may overtake this one. Its buffer is never returned to the pool.</param>
     /// <returns>False if the stream is closed, or the queue capacity or the memory budget is exhausted.</returns>
     public bool TryWrite(ReadOnlyMemory<byte> message, bool isPooled = false, bool isBackground = false)
     {
@@ -252,7 +252,8 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
         return true;
     }
 
-    // The first fragment of a message is its length prefix, so that the others can be slices of the message.
+    // Appends the next fragment of a background message. The length prefix is sent as a separate first fragment, so that the
+    // remaining fragments can be slices of the message and need no copying.
     private bool TryAppendFragment()
     {
         if (!_backgroundRest.IsEmpty)

@@ -24,7 +24,7 @@ internal static class LabProgram
     private const int ExitUnsupported = 4;
     private const int ExitInterrupted = 130;
 
-    // The scenarios of the core availability guarantees, which MissionTests checks in one process.
+    // The scenarios that test the core availability guarantees. MissionTests checks the same guarantees in a single process.
     private static readonly string[] MissionSuite =
     [
         "chain-end",
@@ -208,7 +208,7 @@ internal static class LabProgram
     {
         try
         {
-            // The name determines the files of an attempt, so a repetition keeps those of the spoiled attempts.
+            // Give each attempt its own name, so that it does not overwrite the output files of earlier attempts.
             var result = await ScenarioRepeater.RunAsync(attempt =>
                 runner.RunAsync(attempt == 1 ? scenario : scenario with { Name = $"{scenario.Name}.{attempt}" }, seed, stop)
             );

@@ -41,7 +41,10 @@ internal sealed class Reachability(Configuration configuration, int self)
     /// <summary>Gets a value indicating whether the reachable members with free disk space form a quorum.</summary>
     public bool HasDiskSpace => configuration.Votes.IsQuorum(Members - DiskFullMembers);
 
-    /// <summary>Gets the full members that leave all values to a quorum of the others.</summary>
+    /// <summary>
+    /// Gets the members that drop new values because their disks are full. The set is empty unless the members with free disk
+    /// space form a quorum.
+    /// </summary>
     public MemberSet DroppingValues => HasDiskSpace ? DiskFullMembers : [];
 
     public bool AreAllReachable => Members == configuration.Votes.AllMembers;

@@ -12,7 +12,10 @@ internal sealed class LockRenewals
     private const int RenewalFactor = 3;
     private const int MaxRenewalMs = 3000;
 
-    /// <summary>The age up to which a lock can outlast its timeout. By default, a competing script waits this long.</summary>
+    /// <summary>
+    /// The maximum age to which a lock can be extended beyond its timeout. It matches the default time that a competing script
+    /// waits for the lock.
+    /// </summary>
     public const int MaxLockAgeMs = 30_000;
 
     private readonly Dictionary<TransactionId, long> _untilMs = [];

@@ -26,7 +26,8 @@ internal sealed class QuorumCallTable(
     private const int MaxBacklogRetransmitsPerTick = 100;
     private const int MaxBacklogBytesPerTick = 1 << 20;
 
-    // An unfinished call may really be lost, so a link that stays congested postpones its retransmission only up to this age.
+    // The maximum time for which congestion postpones a retransmission. The limit is needed because the request may have been
+    // lost.
     private const int MaxPostponementMs = 10_000;
 
     private readonly int _memberCount = configuration.Members.Count;
@@ -172,8 +173,8 @@ internal sealed class QuorumCallTable(
     }
 
     /// <summary>
-    /// Restarts the retransmission timeout for the members whose requests may still be waiting in the transport. A second copy
-    /// would only lengthen that queue.
+    /// Restarts the retransmission timeout for members with congested links. Requests to those members may still be in the send
+    /// queue, and retransmitting them would only lengthen it.
     /// </summary>
     public void OnCongested(MemberSet members, long nowMs)
     {
@@ -184,7 +185,7 @@ internal sealed class QuorumCallTable(
     /// <summary>Retransmits calls to the members that have not responded.</summary>
     /// <param name="members">The members to retransmit to.</param>
     /// <param name="sentUntilMs">The cutoff time. Calls that were last sent after this time are skipped.</param>
-    /// <param name="droppingValues">The members that drop values. They receive only those for which a client is waiting.</param>
+    /// <param name="droppingValues">The members with full disks. Values of completed writes are not resent to them.</param>
     public void Retransmit(MemberSet members, long sentUntilMs, MemberSet droppingValues)
     {
         // Always retransmit unfinished calls, because clients are waiting for them. Limit the rate for completed writes, which
@@ -196,7 +197,7 @@ internal sealed class QuorumCallTable(
             congested = _congestedMs[member] > sentUntilMs ? congested.With(member) : congested;
         foreach (var call in _calls.Values)
         {
-            // Allow for the transfer time, because a retransmission would send or fetch a large record again.
+            // Extend the timeout by the estimated transfer time, so that a large record in transit is not transferred twice.
             var transferMs = SizeLimits.EstimateTransferMs(call.SizeInBytes);
             if (Math.Max(call.SentMs + transferMs, call.BackoffEndMs) > sentUntilMs)
                 continue;

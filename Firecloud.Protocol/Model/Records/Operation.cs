@@ -132,8 +132,8 @@ internal record Operation
     public bool IsRestore { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether a put, a delete or an update that creates a key belongs to a bulk job, such as an import,
-    /// which has lower priority than client requests.
+    /// Gets a value indicating whether the operation belongs to a bulk job, such as an import, which has lower priority than
+    /// client requests. The flag applies only to puts, deletes and key-creating updates.
     /// </summary>
     public bool IsBulk { get; init; }
 

@@ -15,7 +15,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     public const int MaxLogBytes = 2 << 20;
 
     /// <summary>Returns a conservative estimate of the time to replicate the given number of bytes, in milliseconds.</summary>
-    /// <remarks>It allows for four copies at 100 Mbit/s: one to the owner, and three from the owner to the replicas.</remarks>
+    /// <remarks>The estimate assumes four transfers at 100 Mbit/s: one to the owner, and three to the other replicas.</remarks>
     public static long EstimateTransferMs(long bytes) => 4 * (bytes / (8 << 10));
 
     /// <summary>Combines two sets of limits by taking the minimum of each limit.</summary>

@@ -26,8 +26,8 @@ namespace Firecloud.Server.Resp.Connections;
 /// <summary>Serves one Redis protocol client connection.</summary>
 internal sealed class RespConnection : IClientContext
 {
-    // How long all commands continue after the client has closed. It may have half-closed and still await responses, or have sent
-    // writes without reading their responses, in which case closing resets the connection.
+    // How long commands continue to run after the client has closed the connection. The client may have closed only its sending
+    // side and still expect responses. It may also have sent writes and closed without reading, which causes a TCP reset.
     private static readonly TimeSpan GracePeriod = TimeSpan.FromSeconds(1);
 
     private readonly RespServer _server;
@@ -244,7 +244,7 @@ internal sealed class RespConnection : IClientContext
         _input.Wake();
     }
 
-    // Stops all work after a TCP reset. After a half-close, the socket is still connected.
+    // Stops all work if the connection was reset. A half-closed socket still counts as connected, so its commands continue.
     private void OnGracePeriodEnded()
     {
         if (Socket is { Connected: false })

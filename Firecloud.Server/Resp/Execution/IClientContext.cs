@@ -24,8 +24,8 @@ internal interface IClientContext : IPushClient
     bool IsDraining { get; }
 
     /// <summary>
-    /// Returns true if the client closed the connection or its sending side more than a second ago. The method asks the operating
-    /// system, because unread input can hide the end of the stream.
+    /// Returns true if the client closed or half-closed the connection more than a second ago. The method queries the operating
+    /// system, because a read reports the end of the stream only after all buffered input has been consumed.
     /// </summary>
     bool HasLeft();
 

@@ -18,7 +18,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     // and time given to other processes.
     private static readonly TimeSpan MaxCountedStep = TimeSpan.FromMilliseconds(100);
 
-    // A run counts as expensive after this many full time slices. A cheap one can fill a slice if its thread is descheduled.
+    // A script counts as expensive after this many full time slices. One slice would be too few, because even a cheap script can
+    // use up a slice if its thread is descheduled.
     private const int MaxCheapSlices = 3;
 
     private readonly Dictionary<Key, int> _writtenBytesByKey = [];
@@ -146,7 +147,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         return request;
     }
 
-    // Returns false if the run is expensive, its client has left, and the user's allowance for such runs is used up.
+    // Charges an expensive script to its user's time budget if the client has disconnected. Returns false if that budget is used
+    // up.
     private bool TryChargeIfAbandoned(TimeSpan step)
     {
         if (step.TotalSeconds * Stopwatch.Frequency >= LuaBudget.SliceTicks)

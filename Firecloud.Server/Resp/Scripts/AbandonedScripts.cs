@@ -8,12 +8,12 @@ namespace Firecloud.Server.Resp.Scripts;
 /// </summary>
 /// <param name="settings">The limits of a script.</param>
 /// <remarks>
-/// A client may close its connection as soon as it has sent a write, so such scripts cannot simply be dropped. They share one
-/// allowance, which further connections do not increase, and which is renewed after a second without such scripts.
+/// These scripts cannot simply be dropped, because a client may close its connection right after sending a write. Instead, they
+/// share one time budget per user, regardless of the number of connections. The budget is reset after one idle second.
 /// </remarks>
 internal sealed class AbandonedScripts(ScriptSettings settings)
 {
-    /// <summary>The reason why a script is stopped.</summary>
+    /// <summary>The error message for a script that is stopped because its client has disconnected.</summary>
     public const string Reason =
         "The script was stopped, because the client closed its side of the connection. Keep the connection open until the "
         + "response arrives.";
@@ -26,13 +26,13 @@ internal sealed class AbandonedScripts(ScriptSettings settings)
     private TimeSpan _used;
     private long _renewAtMs;
 
-    // A script that uses undeclared keys runs twice.
+    // The budget is twice the time limit of a script, because a script that uses undeclared keys runs twice.
     private bool IsExhausted => _used.TotalMilliseconds > 2 * settings.MaxTimeMs;
 
-    /// <summary>Charges expensive work, and returns false if the allowance is used up.</summary>
+    /// <summary>Charges processor time to the user's budget, and returns false if the budget is used up.</summary>
     /// <param name="time">The processor time of the work.</param>
     /// <param name="nowMs">The time on a monotonic clock, in milliseconds.</param>
-    /// <param name="hash">The script that the caller stops if the result is false, or null.</param>
+    /// <param name="hash">The hash of the script that the caller will stop if this method returns false, or null.</param>
     public bool TryCharge(TimeSpan time, long nowMs, string? hash = null)
     {
         lock (_lock)
@@ -50,7 +50,9 @@ internal sealed class AbandonedScripts(ScriptSettings settings)
         }
     }
 
-    /// <summary>Returns false for a script that has been stopped since the last renewal.</summary>
+    /// <summary>
+    /// Returns true if a script may start. A script that was stopped stays blocked until the time budget is reset.
+    /// </summary>
     public bool MayStart(string hash, long nowMs)
     {
         lock (_lock)

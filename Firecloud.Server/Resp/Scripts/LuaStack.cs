@@ -172,7 +172,7 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     /// <summary>Checks the memory limit before an integer key is added to a table with the given number of entries.</summary>
     public void ReserveEntry(long count)
     {
-        // Lua doubles the size of the table's array part when it is full.
+        // Check only at powers of two, because Lua doubles the size of a table's array part when it is full.
         if (count > byte.MaxValue && BitOperations.IsPow2(count))
             Reserve(Math.Min(count * ValueBytes, memory.Bytes));
     }

@@ -120,7 +120,7 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
         if (error != SocketError.Success || length == 0)
         {
             _loop.Unwatch(Socket, _watchId);
-            EndInput(null); // An exception would discard the input that has arrived before a reset.
+            EndInput(null); // Pass no exception, because that would discard the input received before the reset.
             return;
         }
         _input.Writer.Advance(length);

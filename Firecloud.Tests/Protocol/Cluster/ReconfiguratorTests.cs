@@ -65,7 +65,7 @@ public class ReconfiguratorTests
     [Theory]
     [InlineData("discarded", Epochs.RestoreJump + Epochs.ForcedRecoveryJump)]
     [InlineData("successor", Epochs.ForcedRecoveryJump)]
-    [InlineData("rival", Epochs.ForcedRecoveryJump)] // Two groups that have discarded each other would skip epochs forever.
+    [InlineData("rival", Epochs.ForcedRecoveryJump)] // Otherwise, two rival groups would raise their epochs forever.
     public void Cluster_skips_past_a_higher_epoch_only_if_it_belongs_to_a_discarded_member(string kind, uint expectedEpoch)
     {
         var cluster = new Cluster();

@@ -132,7 +132,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Owner_retransmits_no_completed_value_to_a_member_while_its_disk_is_full()
+    public void Owner_does_not_retransmit_a_chosen_value_to_a_member_with_a_full_disk()
     {
         var owner = new OwnerHarness().BecomeOwner();
         owner.Proposer.Context.Reachability.DiskFullMembers = [3];

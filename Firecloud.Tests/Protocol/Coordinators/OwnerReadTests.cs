@@ -357,7 +357,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Owner_allows_for_the_transfer_of_a_large_record_before_it_repeats_a_Prepare()
+    public void Owner_waits_longer_before_retransmitting_a_Prepare_for_a_large_record()
     {
         var first = new OwnerHarness().BecomeOwner();
         first.Run(1, Operation.Put(new byte[2 << 20]));

@@ -336,7 +336,7 @@ public class RecoveryTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)] // Each configuration lists a store that the other has invalidated, so the higher epoch wins.
-    public void Recovering_member_ignores_the_configuration_of_a_discarded_member_unless_it_has_a_later_replacement(bool hasOne)
+    public void Recovering_member_ignores_a_discarded_configuration_unless_both_sides_discarded_each_other(bool hasOne)
     {
         var first = new ConfigurationRecord(Make.Configuration(shards: 1));
         var forced = first.WithEpoch(1 + Epochs.ForcedRecoveryJump).WithNewStores([2, 3]);

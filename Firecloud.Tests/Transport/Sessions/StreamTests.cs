@@ -90,7 +90,7 @@ public class StreamTests
     }
 
     [Fact]
-    public void Background_message_gets_a_fifth_of_a_saturated_stream()
+    public void Background_message_gets_a_fifth_of_the_bandwidth_when_the_stream_is_saturated()
     {
         var (sender, receiver) = (new StreamSender(1 << 30, 1 << 30), new StreamReceiver(1 << 20, 1 << 20, new ReceiveSlab()));
         sender.TryWrite(new byte[160_000], isBackground: true);
@@ -123,7 +123,7 @@ public class StreamTests
         // The length prefix announces 501 bytes, which exceeds the max message size.
         Assert.False(new StreamReceiver(1_000, 500, new ReceiveSlab()).TryReceive(0, [0x41, 0xF5], []));
 
-        // A fragment announces the same length, or another fragment.
+        // The receiver also rejects a fragment that contains an oversized length prefix or a nested fragment.
         Assert.False(new StreamReceiver(1_000, 500, new ReceiveSlab()).TryReceive(0, [0xA0, 0, 0, 2, 0x41, 0xF5], []));
         Assert.False(new StreamReceiver(1_000, 500, new ReceiveSlab()).TryReceive(0, [0xA0, 0, 0, 4, 0xA0, 0, 0, 1], []));
 

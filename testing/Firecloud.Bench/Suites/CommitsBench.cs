@@ -63,7 +63,7 @@ internal static class CommitsBench
         return await ProcessCluster.StartAsync(options);
     }
 
-    // The large writers use nodes 0 to 2, and the small ones share node 1 with the largest commits.
+    // Large transactions are sent to nodes 0 to 2. Small writes are sent to node 1, which also receives the largest transactions.
     private static async Task<Sample> MeasureAsync(ProcessCluster cluster, int? victim, TimeSpan time)
     {
         using var stop = new CancellationTokenSource(time);
@@ -84,14 +84,14 @@ internal static class CommitsBench
         return sample;
     }
 
-    // A pause also delays every request that would have been sent during it.
+    // Corrects for coordinated omission by returning a delay for every request that would have been sent during the gap.
     private static IEnumerable<double> GetDelays(double gapMs)
     {
         for (var delayMs = gapMs; delayMs > 0; delayMs -= IntervalMs)
             yield return delayMs;
     }
 
-    // Returns the time until each successful write in milliseconds, followed by the time that was left at the end.
+    // Returns the intervals between successful writes in milliseconds. The last element is the time since the final success.
     private static async Task<List<double>> RepeatAsync(int node, Func<byte[]> createRequest, CancellationToken stop)
     {
         List<double> gaps = [];

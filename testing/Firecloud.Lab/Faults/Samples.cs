@@ -36,7 +36,9 @@ internal readonly record struct Interval(long FromUs, long ToUs)
 
     public bool Contains(Interval other) => other.FromUs >= FromUs && other.ToUs <= ToUs;
 
-    /// <summary>Returns the length of the part that none of the other intervals covers. These may overlap each other.</summary>
+    /// <summary>
+    /// Returns the length of this interval, excluding the parts covered by the given intervals, which may overlap.
+    /// </summary>
     public long LengthWithout(IEnumerable<Interval> others)
     {
         var (length, rest) = (Length, this);

@@ -72,7 +72,7 @@ internal static class GapAnalyzer
     /// <param name="samples">The samples of all clients, ordered by completion time.</param>
     /// <param name="expectations">The intervals in which each client's operations are expected to succeed.</param>
     /// <param name="endUs">The time at which the load ended, in microseconds.</param>
-    /// <param name="stalls">The intervals that do not count toward the gaps, the recovery time and the slowest rejection.</param>
+    /// <param name="stalls">The machine stalls to subtract from the measured gaps, recovery time and rejection time.</param>
     public static ClientResult Analyze(
         int client,
         int members,

@@ -1,11 +1,14 @@
 namespace Firecloud.Lab.Runs;
 
-/// <summary>Repeats a scenario that stalls of the machine have spoiled.</summary>
+/// <summary>Repeats a scenario that missed a latency target only because the test machine stalled.</summary>
 internal static class ScenarioRepeater
 {
     public const int MaxAttempts = 3;
 
-    /// <summary>Returns the result of the first attempt that is not spoiled, or that of the last attempt.</summary>
+    /// <summary>
+    /// Runs the scenario until an attempt is valid despite any machine stalls or the attempt limit is reached, and returns the
+    /// last result.
+    /// </summary>
     /// <param name="runAttempt">Runs the attempt with the given number, which starts at 1.</param>
     public static async Task<ScenarioResult> RunAsync(Func<int, Task<ScenarioResult>> runAttempt)
     {

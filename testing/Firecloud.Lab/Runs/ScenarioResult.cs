@@ -37,11 +37,11 @@ internal sealed record ScenarioResult
 
     public required IReadOnlyList<ClientResult> Clients { get; init; }
 
-    /// <summary>Gets the results of the clients if the time in which the machine stalled is not counted.</summary>
+    /// <summary>Gets the client results, recomputed without the periods in which the machine stalled.</summary>
     [JsonIgnore]
     public IReadOnlyList<ClientResult>? ClientsWithoutStalls { get; init; }
 
-    /// <summary>Gets a description of each attempt that was spoiled, including this one.</summary>
+    /// <summary>Gets a description of each attempt, up to and including this one, that machine stalls invalidated.</summary>
     public IReadOnlyList<string> SpoiledAttempts { get; init; } = [];
 
     /// <summary>Gets the number of operations in the history, including the warm-up.</summary>
@@ -129,8 +129,8 @@ internal sealed record ScenarioResult
     }
 
     /// <summary>
-    /// Gets a value indicating whether the run missed a target, and would have met all targets without the stalls of the machine.
-    /// Stalls explain neither a failure nor a client error.
+    /// Gets a value indicating whether the run missed a target only because the machine stalled. The value is always false after
+    /// a failed check or a client error, because a stall cannot explain those.
     /// </summary>
     [JsonIgnore]
     public bool IsSpoiled =>

@@ -4,14 +4,14 @@ using Firecloud.Lab.Stores;
 
 namespace Firecloud.Lab.Runs;
 
-/// <summary>Records the stalls of the processors and the syncs of the disk during a scenario.</summary>
+/// <summary>Records processor stalls and disk sync times during a scenario.</summary>
 internal sealed class StallRecorder : IDisposable
 {
     private readonly ConcurrentQueue<Interval> _syncs = new();
     private readonly ConcurrentQueue<Interval> _processorStalls = new();
     private readonly MachineProbe _probe;
 
-    /// <summary>Starts to record.</summary>
+    /// <summary>Starts recording.</summary>
     /// <param name="directory">A directory on the disk that the nodes use.</param>
     /// <param name="nowUs">A function that returns the time since the start of the scenario, in microseconds.</param>
     public StallRecorder(string directory, Func<long> nowUs)
@@ -36,7 +36,7 @@ internal sealed class StallRecorder : IDisposable
 
     public IReadOnlyList<Interval> SlowSyncs => [.. _syncs.Where(sync => sync.Length > MachineProbe.MinStall.TotalMicroseconds)];
 
-    /// <summary>Gets the intervals in which a core did not run a thread that was due.</summary>
+    /// <summary>Gets the intervals in which a probe thread was ready to run but was not scheduled.</summary>
     public IReadOnlyList<Interval> ProcessorStalls => [.. _processorStalls];
 
     /// <summary>Gets the longest stall of a core in milliseconds, or 0 if there was none.</summary>

@@ -4,12 +4,12 @@ using System.Runtime.InteropServices;
 namespace Firecloud.Lab.Stores;
 
 /// <summary>
-/// Times a short sleep on each core and a sync of the nodes' disk, until it is disposed. The probes have their own threads and
-/// exclude garbage collections, so that they measure the machine and not the clients in this process.
+/// Detects machine stalls by repeatedly timing a short sleep on each core and a sync on the nodes' disk. The probes run on
+/// dedicated threads and subtract garbage collection pauses, so that the load in this process does not affect the results.
 /// </summary>
 internal sealed class MachineProbe : IDisposable
 {
-    /// <summary>The duration of a sleep, and the pause between two syncs.</summary>
+    /// <summary>The duration of each probe sleep, which is also the delay between two disk syncs.</summary>
     public static readonly TimeSpan Period = TimeSpan.FromMilliseconds(20);
 
     /// <summary>The duration above which a sleep or a sync counts as a stall.</summary>
@@ -45,7 +45,7 @@ internal sealed class MachineProbe : IDisposable
 
     private void ProbeCore(int core, Action<TimeSpan> onSleep)
     {
-        // A hypervisor stalls each core separately. If the core is not available to this process, the thread uses any core.
+        // Pin the thread to one core, because a hypervisor can stall each core separately. If pinning fails, any core is used.
         _ = SetAffinity(0, sizeof(ulong), 1UL << core);
         while (!_isStopped)
             onSleep(Measure(() => Thread.Sleep(Period)));
