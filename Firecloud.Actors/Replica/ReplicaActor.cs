@@ -204,9 +204,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         frame.Release();
     }
 
-    // Returns true for a repair request that must be ignored while data is still queued for the requester. Comparing Merkle trees
-    // would make the requester fetch the queued records again, and answering a retried page request would queue another copy of
-    // the page. Page requests from a recovering member are always served, so that it can vote again soon.
+    // Returns true if a repair request (a Merkle tree comparison or a page request) must be ignored, because earlier data is
+    // still queued for the requester. A response would cause that data to be sent twice. Page requests from a recovering member
+    // are always served, so that it can vote again soon.
     private bool IsPrematureRepair(object message) =>
         message switch
         {

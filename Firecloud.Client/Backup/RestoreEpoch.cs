@@ -70,7 +70,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
             ? (uint)target
             : throw CreateError(
                 target,
-                $"The maximum epoch is {Epochs.MaxRestored}. The new epoch is computed from the epoch of the saved data ({savedEpoch}) and the local time ({_startedAt:u}), so check that the clock is correct."
+                $"This exceeds the maximum epoch of {Epochs.MaxRestored}. The new epoch is computed from the epoch of the saved data ({savedEpoch}) and the local time ({_startedAt:u}), so check that the clock is correct."
             );
     }
 

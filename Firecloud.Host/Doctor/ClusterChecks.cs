@@ -28,7 +28,7 @@ internal sealed record NodeProbeResult(string Node, NodeStatus? Status, long Req
 /// <summary>Diagnoses cluster problems by comparing the statuses that the nodes report.</summary>
 internal static class ClusterChecks
 {
-    private const string VersionHint = " It may run an incompatible version, because another node has logged F111.";
+    private const string VersionHint = " It may be running an incompatible version: another node has logged a mismatch (F111).";
     private const string LimitRemedy =
         "The smallest limit applies. Set the same value on every node, and restart the changed nodes in turn.";
     private const int PacketLossThresholdPercent = 5;

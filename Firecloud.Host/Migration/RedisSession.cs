@@ -18,7 +18,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         ("NOPERM", "Use another Redis user, or grant this permission."),
         ("READONLY", "Specify a primary that accepts writes."),
         ("OOM", "Raise maxmemory."),
-        ("MISCONF", "Repair the persistence of the server."),
+        ("MISCONF", "The server cannot save to disk. Check its log."),
         ("NOREPLICAS", "Start the replicas, or lower min-replicas-to-write."),
         ("DISKFULL", "Free disk space on the server."),
         ("ERR unknown command", "Use a server on which this command is enabled."),

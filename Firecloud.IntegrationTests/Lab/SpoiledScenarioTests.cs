@@ -27,7 +27,7 @@ public sealed class SpoiledScenarioTests
         Assert.Equal(expected, Run([Gap], [.. stallsMs.Chunk(2).Select(stall => Ms(stall[0], stall[1]))]).IsSpoiled);
 
     [Fact]
-    public void Scenario_misses_its_target_if_a_second_gap_occurs_outside_the_stall() =>
+    public void Scenario_fails_if_a_machine_stall_explains_only_one_of_two_outages() =>
         Assert.Equal("missed a target", Run([Gap, Ms(2000, 2300)], [Stall]).Verdict);
 
     [Fact]

@@ -267,8 +267,8 @@ internal static class GatewayCodec
         var offset = HasOffset(change) ? reader.ReadInt32() : 0;
         var rule = (ExpiryRule)reader.ReadEnum((byte)ExpiryRule.Renew);
         var expiresAt = rule == ExpiryRule.At ? reader.ReadSigned() : 0;
-        // In an update that creates a key, the ReturnsNew bit marks bulk work, because the sender already knows the new value. A
-        // version 1.0 node still reads the bit as ReturnsNew and returns the value, which is harmless.
+        // An update that creates a key does not need the ReturnsNew bit, because the sender already knows the new value. The bit
+        // is therefore reused to mark low-priority bulk work. A version 1.0 node returns the new value instead, which is safe.
         var createsKey = condition == UpdateCondition.Absent && change == UpdateChange.Set;
         var update = new Update
         {

@@ -30,7 +30,7 @@ public sealed class TreeTransferTests
     }
 
     [Fact]
-    public void Unregistered_restore_writes_its_pages_as_bulk_work()
+    public void Restore_of_a_missing_collection_writes_its_pages_at_low_priority()
     {
         HashSet<bool> marks = [];
         _store.Intercept = (key, operation) =>

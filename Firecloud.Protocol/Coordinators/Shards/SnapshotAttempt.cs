@@ -54,7 +54,7 @@ internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first,
             Wait(_awaited);
     }
 
-    /// <summary>Handles the reply to a get that this attempt submitted for a key that was not ready.</summary>
+    /// <summary>Handles the reply to a single-key read, which the attempt issues for each uncached or busy key.</summary>
     /// <returns>The snapshot read request if the caller must now resubmit it; otherwise, null.</returns>
     public PendingOperation? OnReply(Reply reply)
     {
