@@ -9,7 +9,7 @@ internal static class JoinOptions
 {
     private static readonly Option<string?> Address = new("--address")
     {
-        Description = "The UDP address of a spare that waits for a cell. Overrides firecloud.join.address.",
+        Description = "The UDP address on which this node listens when it joins as a spare. Overrides firecloud.join.address.",
         HelpName = "host:port",
     };
 

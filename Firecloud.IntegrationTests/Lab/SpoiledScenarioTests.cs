@@ -23,8 +23,10 @@ public sealed class SpoiledScenarioTests
     [InlineData(false, 2000, 3000)] // At another time
     [InlineData(false, 500, 1100)] // Mostly before the gap
     [InlineData(false, 1100, 1200, 1100, 1200, 1120, 1220)] // Both cores and the disk at the same time
-    public void Scenario_is_spoiled_only_if_machine_stalls_explain_the_missed_target(bool expected, params int[] stallsMs) =>
-        Assert.Equal(expected, Run([Gap], [.. stallsMs.Chunk(2).Select(stall => Ms(stall[0], stall[1]))]).IsSpoiled);
+    public void Scenario_is_repeated_only_if_machine_stalls_explain_its_missed_latency_target(
+        bool expected,
+        params int[] stallsMs
+    ) => Assert.Equal(expected, Run([Gap], [.. stallsMs.Chunk(2).Select(stall => Ms(stall[0], stall[1]))]).IsSpoiled);
 
     [Fact]
     public void Scenario_fails_if_a_machine_stall_explains_only_one_of_two_outages() =>

@@ -127,9 +127,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     }
 
     /// <summary>
-    /// Handles a configuration that another node has installed. If that node was discarded by a forced recovery but has a higher
-    /// epoch, the cluster moves to an even higher epoch. This lets members with empty stores recover, because they follow the
-    /// configuration with the highest epoch.
+    /// Handles a configuration that another node has installed. If a forced recovery removed that node but its epoch is higher,
+    /// the cluster raises its own epoch above it. Empty members follow the highest epoch, so they would otherwise follow the
+    /// removed node and never recover.
     /// </summary>
     public void OnConfigurationReceived(Configuration other)
     {

@@ -18,8 +18,9 @@ internal static class ConfigurationSuccessors
             && ListsDiscardedStore(record.Configuration, store.Configuration?.Configuration ?? installed)
         )
             return false;
-        // A recovering store rejects the new configuration only if its stored configuration has discarded the new one and not
-        // also the reverse, because the stored configuration may itself have come from a discarded member.
+        // Reject the new configuration if it lists a store that the stored configuration has discarded. If each lists a store
+        // that the other has discarded, accept it, because a recovering store may have received its configuration from a
+        // discarded member.
         if (store.Configuration is { } stored && IsDiscardedBy(record.Configuration, stored.Configuration))
             return false;
         if (installed.StoredPlacement is not { } own)

@@ -199,7 +199,7 @@ public sealed class SerializabilityCheckerTests
     }
 
     [Fact]
-    public void Checker_tries_equal_unknown_increments_in_one_order_only()
+    public void Checker_does_not_permute_identical_increments_whose_outcome_is_unknown()
     {
         var unknown = Enumerable.Range(0, 30).Select(_ => UnknownIncrement("a", 1));
         HistoryTransaction[] history = [.. unknown, Done(3, 4, Read("a", "20"))];

@@ -50,7 +50,7 @@ public sealed class RespFairnessTests
     }
 
     [Theory, InlineData(false), InlineData(true)]
-    public async Task FairWorkQueue_pauses_for_a_light_user_but_not_for_another_heavy_one(bool hasLightUser)
+    public async Task FairWorkQueue_makes_a_heavy_user_yield_to_light_users_but_not_to_other_heavy_users(bool hasLightUser)
     {
         using var work = new FairWorkQueue(new(), new FakeTimeProvider()) { Parallelism = 1 };
         var (first, second) = (new Flow("first"), new Flow("second"));

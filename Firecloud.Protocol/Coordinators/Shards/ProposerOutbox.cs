@@ -48,7 +48,10 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
         _withUnsentWrites.Add(state);
     }
 
-    /// <summary>Discards the records saved for snapshot reads, because the queued writes may now reach a replica.</summary>
+    /// <summary>
+    /// Discards the previous values that were kept for snapshot reads. Once the queued writes are sent, they may be chosen, so
+    /// those values may be stale.
+    /// </summary>
     public void OnWritesSent()
     {
         _withUnsentWrites.ForEach(static state => state.BeforeUnsentWrites = null);

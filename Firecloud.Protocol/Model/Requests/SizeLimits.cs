@@ -11,7 +11,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// <summary>The first protocol version whose processes accept a commit above <see cref="MaxRecordBytes"/>.</summary>
     public const byte LargeCommitsVersion = 10;
 
-    /// <summary>The upper bound of <see cref="MaxLoggedBytes"/>.</summary>
+    /// <summary>The hard limit on the size of a commit in the commit log, in bytes. The settings can only lower it.</summary>
     public const int MaxLogBytes = 2 << 20;
 
     /// <summary>Returns a conservative estimate of the time to replicate the given number of bytes, in milliseconds.</summary>

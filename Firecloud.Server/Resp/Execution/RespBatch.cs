@@ -182,8 +182,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
                 : call.Spec.UsesVersions || first is { Next: null, CreateOperation: null }
         );
 
-    // Returns true if the command consists only of simple reads. Commands with several collection reads are excluded, because the
-    // response queue evaluates only the first request of a collection command.
+    // Returns true if the command only reads. Returns false if it reads more than one collection, because the response to a
+    // collection command is built from its first read only.
     public bool IsPlainRead(CommandCall call) =>
         call is { Command: null, Message: null, Spec.UsesVersions: false, FirstRequest: { NeedsTree: false } first }
         && (

@@ -101,7 +101,7 @@ internal static class GroupSwarms
         );
 
     /// <summary>
-    /// Coordinators receive random load and health signals, such as reports that a
+    /// Gets the swarm in which coordinators receive random load and health signals, such as reports that a
     /// member is warming up or low on space.
     /// </summary>
     public static Swarm Hints { get; } = Create("hints", (options, r) =>
@@ -111,7 +111,7 @@ internal static class GroupSwarms
         });
 
     /// <summary>
-    /// Snapshot reads run concurrently with commits, locks, expirations, ownership
+    /// Gets the swarm in which snapshot reads run concurrently with commits, locks, expirations, ownership
     /// changes and reconfigurations.
     /// </summary>
     public static Swarm SnapshotReads { get; } =
@@ -129,7 +129,7 @@ internal static class GroupSwarms
             )
         );
 
-    /// <summary>Snapshot reads run while shards move between cells.</summary>
+    /// <summary>Gets the swarm in which snapshot reads run while shards move between cells.</summary>
     public static Swarm MovingSnapshotReads { get; } =
         Create("move-snapshot-reads", (options, r) =>
             WithReads(r.Pick(MoveSwarms.Transactions, CellLogSwarms.Moves).Focus(options, r), r)
