@@ -61,7 +61,6 @@ internal sealed unsafe class LuaInterpreter : IDisposable
 
     public LuaInterpreter(ScriptSettings settings)
     {
-        LuaLibrary.ThrowIfUnavailable();
         _budget = new LuaBudget(settings.MaxInstructions);
         _memory = new LuaAllocator(settings.MaxMemoryBytes, _budget);
         _self = new GCHandle<LuaInterpreter>(this);

@@ -86,6 +86,8 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
             if (_idle.TryPop(out var idle))
                 return idle;
         }
+        // Check before the constructor is entered, because the runtime may bind its native calls at that point.
+        LuaLibrary.ThrowIfUnavailable();
         return new LuaInterpreter(settings);
     }
 
