@@ -126,7 +126,7 @@ print_table() {
         fi
         while read -r tested code seconds directory; do
             if ((code == 0)); then result=passed; else result="FAILED with exit code $code"; fi
-            last_line="$(grep -as . "$directory/log" | tail -n 1 | tr '|' / || true)"
+            last_line="$(grep -as . "$directory/log" | tail -n 1 | tr '|' / | cut -c -160 || true)"
             print_line "| $check | $result | $tested | $(((seconds + 30) / 60)) | $last_line | $directory/log |"
         done <<< "$runs"
     done
