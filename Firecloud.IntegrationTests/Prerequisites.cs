@@ -93,7 +93,7 @@ internal static class Prerequisites
             Needs.NativeCompiler => GetSkipReason(Needs.Gcc) ?? Find("make") ?? CheckAotCompiler(),
             Needs.NetworkNamespaces => LabNetwork.UnsupportedReason,
             Needs.Node => Find("node"),
-            Needs.NpmPackages => Find("node", "npm") ?? RestoreNpmPackages(),
+            Needs.NpmPackages => Find("node", "npm") ?? CheckNpmPackages(),
             Needs.OpenSsl => Find("openssl"),
             Needs.PhpPackages => Find("php") ?? CheckPhpPackages(),
             Needs.Promtool => Find("promtool"),
@@ -159,13 +159,13 @@ internal static class Prerequisites
             : "The Native AOT compiler is missing. Run `make -C integrations/lib739kv` to restore it.";
     }
 
-    private static string? RestoreNpmPackages()
+    private static string? CheckNpmPackages()
     {
         // npm writes this file at the end of an installation. A missing file has a modification time in the year 1601.
         var installed = File.GetLastWriteTimeUtc(Path.Combine(ClientsDirectory, "node_modules", ".package-lock.json"));
         return installed >= File.GetLastWriteTimeUtc(Path.Combine(ClientsDirectory, "package-lock.json"))
             ? null
-            : Run("npm", "ci", "--prefix", ClientsDirectory);
+            : $"The npm packages are missing or out of date. Run `npm ci --prefix {ClientsDirectory}` to install them.";
     }
 
     private static string? Find(params string[] programs) =>

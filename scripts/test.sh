@@ -179,6 +179,13 @@ restore_native_compiler() {
     print_line "The Native AOT compiler could not be restored from NuGet, so the tests of the C library may be skipped."
 }
 
+restore_npm_packages() {
+    command -v npm > /dev/null || return 0
+    npm ci --prefix Firecloud.IntegrationTests/Resp/Clients < /dev/null > "$results/npm" 2>&1 && return
+    tail -n 3 "$results/npm"
+    print_line "The npm packages could not be installed, so the tests that need them will be skipped."
+}
+
 # The formatting check counts as one test.
 check_formatting() {
     local log="$results/format"
@@ -302,6 +309,7 @@ step "Firecloud.Tests"
 run_tests unit Firecloud.Tests "$foreground"
 count_results unit
 wait "$installer"
+if [[ "$suite" != default ]]; then restore_npm_packages; fi
 step "Firecloud.IntegrationTests"
 run_tests integration Firecloud.IntegrationTests "$foreground"
 count_results integration
