@@ -21,12 +21,12 @@ internal sealed class PowerLossWorkload(string backupDirectory)
     // Every write of key 0 is a transaction that also writes this key, so different values reveal a partial transaction.
     private const string MirrorKey = "mirror";
 
-    // For each key, the IDs of the last acknowledged write and of the later writes whose outcome is unknown.
+    // For each key, the ID of the last acknowledged write, followed by those of interrupted writes that may still take effect.
     private readonly List<int>[] _allowed =
     [
         .. Enumerable.Range(0, Writers * KeysPerWriter).Select(_ => new List<int> { Absent }),
     ];
-    private readonly ConcurrentQueue<(int Key, int Id, int Started, int? Acknowledged)> _writes = [];
+    private readonly ConcurrentQueue<(int Key, int Id, int Started, int? Acknowledged, bool Overwrites)> _writes = [];
     private readonly List<(string File, int Reported)> _newBackups = [];
     private readonly List<string> _backups = [];
 
@@ -56,11 +56,15 @@ internal sealed class PowerLossWorkload(string backupDirectory)
         {
             if (write.Acknowledged <= position)
             {
-                _allowed[write.Key].Clear();
+                // A delete that finds no key writes no tombstone, so an interrupted put can still take effect after it.
+                var interrupted = write.Overwrites ? [] : _allowed[write.Key][1..];
+                _allowed[write.Key] = [write.Id, .. interrupted];
                 count("AcknowledgedWrite");
             }
-            if (write.Started <= position)
+            else if (write.Started <= position)
+            {
                 _allowed[write.Key].Add(write.Id);
+            }
         }
         _backups.AddRange(_newBackups.Where(backup => backup.Reported <= position).Select(backup => backup.File));
         _newBackups.Clear();
@@ -115,23 +119,24 @@ internal sealed class PowerLossWorkload(string backupDirectory)
             var (name, value, started) = (GetName(key), CreateValue(id), FileJournal.Position);
             try
             {
+                var overwrites = true;
                 if (key == 0)
                     await client.ExecuteAsync(
                         new Txn().Then(TxnOperation.Put(name, value), TxnOperation.Put(MirrorKey, value)),
                         stop
                     );
                 else if (id == Absent)
-                    await client.DeleteAsync(name, stop);
+                    overwrites = await client.DeleteAsync(name, stop);
                 else
                     await client.PutAsync(name, value, cancellationToken: stop);
                 // Treat this write as unacknowledged if an earlier write of the key has an unknown outcome and could still
                 // overwrite it.
                 var isOrdered = !_writes.Any(write => write.Key == key && write.Acknowledged is null);
-                _writes.Enqueue((key, id, started, isOrdered ? FileJournal.Position : null));
+                _writes.Enqueue((key, id, started, isOrdered ? FileJournal.Position : null, overwrites));
             }
             catch (Exception e) when (e is FirecloudException or OperationCanceledException)
             {
-                _writes.Enqueue((key, id, started, null));
+                _writes.Enqueue((key, id, started, null, Overwrites: false));
                 return;
             }
         }
