@@ -1,3 +1,6 @@
+using System.Net;
+using System.Net.Sockets;
+using Firecloud.Lab.Clients;
 using Firecloud.Lab.Endurance;
 using Firecloud.TestSupport.Checker;
 using Firecloud.TestSupport.Processes;
@@ -135,6 +138,25 @@ public class EnduranceTests
         var restart = new RunEvent(At(10), At(20), EventKind.Fault, FaultInjector.Restart, "") { Nodes = [0] };
         var error = new RunEvent(At(15), At(15), EventKind.Unknown, "data", $"{code}: text") { Nodes = [node] };
         Assert.Equal(expected, ErrorClassifier.FindCause(error, [restart]) is not null);
+    }
+
+    [Fact]
+    public async Task Lost_connection_reports_the_time_of_its_last_response()
+    {
+        using var listener = new TcpListener(IPAddress.Loopback, 0);
+        listener.Start();
+        await using var client = new RespLabClient("127.0.0.1", ((IPEndPoint)listener.LocalEndpoint).Port);
+        var first = client.ExecuteAsync(["PING"], LoadRunner.Timeout);
+        using var server = await listener.AcceptSocketAsync();
+        var respondedAt = DateTime.UtcNow;
+        await server.SendAsync("+PONG\r\n"u8.ToArray());
+        Assert.Null((await first).Result.Error);
+        var closedAt = DateTime.UtcNow;
+        server.Close();
+
+        var (result, _) = await client.ExecuteAsync(["PING"], LoadRunner.Timeout);
+        Assert.Equal("connection lost", result.Error);
+        Assert.InRange(Assert.NotNull(result.LastConnectedAt), respondedAt, closedAt);
     }
 
     [Theory]

@@ -12,6 +12,9 @@ internal sealed record LabResult(Response Response, string? Error, string Text =
     /// <summary>The error category of a transaction that was aborted because a watched key had changed.</summary>
     public const string Conflict = "conflict";
 
+    /// <summary>Gets the time at which a lost connection was last known to work, or null for other results.</summary>
+    public DateTime? LastConnectedAt { get; init; }
+
     public static LabResult Done(Response response) => new(response, null);
 
     public static LabResult Refused(string error, string text = "") => new(Response.Refused, error, text);

@@ -14,6 +14,7 @@ namespace Firecloud.Lab.Clients;
 internal sealed class RespLabClient(string host, int port) : ILabClient
 {
     private RespClient? _client;
+    private DateTime _lastConnectedAt;
 
     /// <summary>Sends one command and returns its reply.</summary>
     public delegate Task<RespReply> Execute(params string[] command);
@@ -68,6 +69,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
         try
         {
             var result = await commands(command => _client!.ExecuteAsync(command, deadline.Token));
+            _lastConnectedAt = DateTime.UtcNow;
             if (result.Error == "LOADING")
                 await DisposeAsync(); // The node closes the connection after this error.
             return result;
@@ -75,7 +77,9 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
         catch (Exception e) when (e is SocketException or IOException or OperationCanceledException)
         {
             await DisposeAsync();
-            return LabResult.Unknown(e is OperationCanceledException ? "timeout" : "connection lost");
+            if (e is OperationCanceledException)
+                return LabResult.Unknown("timeout");
+            return LabResult.Unknown("connection lost") with { LastConnectedAt = _lastConnectedAt };
         }
     }
 
@@ -90,6 +94,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
     private async Task<RespReply?> ConnectAsync(CancellationToken deadline)
     {
         _client = await RespClient.ConnectAsync(host, port, Tls is null ? null : AuthenticateAsync, deadline);
+        _lastConnectedAt = DateTime.UtcNow;
         return Login is var (user, password) ? await _client.ExecuteAsync(["AUTH", user, password], deadline) : null;
 
         async Task<Stream> AuthenticateAsync(Stream stream)

@@ -61,6 +61,8 @@ internal sealed class LoadRunner(SecureCluster cluster, FirecloudClient client, 
         if (result.Error is not (null or LabResult.Conflict))
         {
             var kind = result.Response.Outcome == Outcome.Unknown ? EventKind.Unknown : EventKind.Refused;
+            // An idle client notices a closed connection only with its next operation, which can start after the fault has ended.
+            from = result.LastConnectedAt ?? from;
             log.Add(
                 new(from, DateTime.UtcNow, kind, workload, $"{result.Error}: {result.Text}") { Nodes = node is { } n ? [n] : [] }
             );
