@@ -16,7 +16,11 @@ internal static class BruteForce
 
     private readonly record struct RegisterState(string? Value, int Version);
 
-    public static bool IsLinearizable(IReadOnlyList<Operation> history, bool useVersions)
+    public static bool IsLinearizable(
+        IReadOnlyList<Operation> history,
+        bool useVersions,
+        Strictness strictness = Strictness.Writes
+    )
     {
         Assert.True(history.Count < VersionSpacing);
         var relevant = history
@@ -32,13 +36,18 @@ internal static class BruteForce
             .ToList();
         var numbers = observedVersions.Select((v, i) => (v, n: (i + 1) * VersionSpacing)).ToDictionary(p => p.v, p => p.n);
         var maxVersion = useVersions ? (observedVersions.Count + 1) * VersionSpacing : 0;
-        var search = new Search(relevant, numbers, maxVersion);
+        var search = new Search(relevant, numbers, maxVersion, strictness);
         return search.CanLinearize(0, [new RegisterState(null, 0)]);
     }
 
     private static bool IsDone(Operation o) => o.Response.Outcome == Outcome.Done;
 
-    private sealed class Search(List<Operation> history, Dictionary<HistoryVersion, int> numbers, int maxVersion)
+    private sealed class Search(
+        List<Operation> history,
+        Dictionary<HistoryVersion, int> numbers,
+        int maxVersion,
+        Strictness strictness
+    )
     {
         public bool CanLinearize(int linearizedMask, HashSet<RegisterState> states)
         {
@@ -52,6 +61,8 @@ internal static class BruteForce
             {
                 if (done.Any(d => d != i && history[d].Return < history[i].Call))
                     continue;
+                if (history.Where((_, placed) => (linearizedMask >> placed & 1) == 1).Any(o => Settles(o, history[i])))
+                    continue;
                 if (
                     CanLinearize(
                         linearizedMask | 1 << i,
@@ -62,6 +73,13 @@ internal static class BruteForce
             }
             return false;
         }
+
+        private bool Settles(Operation later, Operation write) =>
+            IsDone(later)
+            && !IsDone(write)
+            && write.GivenUpAt < later.Call
+            && later.Access != Access.Unsettling
+            && strictness >= (later.Kind == OperationKind.Get ? Strictness.WritesAndReads : Strictness.Writes);
 
         private IEnumerable<RegisterState> WithRaisedVersions(RegisterState s) =>
             Enumerable.Range(s.Version, Math.Max(1, maxVersion - s.Version + 1)).Select(v => s with { Version = v });

@@ -21,6 +21,7 @@ public enum InjectedBug
     LostIncrement,
     DoubledIncrement,
     UnknownWriteAppliedTwice,
+    SettledWriteApplied,
     RefusedWriteApplied,
     DeleteUndone,
     VersionReused,
@@ -136,7 +137,16 @@ internal sealed class RegisterSimulation(SimulationOptions options)
             else if (_random.Next(3) is var choice && choice == 0)
                 Apply(request, null);
             else if (choice == 1)
+            {
                 _delayedOperations.Add(request);
+                if (
+                    !TryInject(
+                        InjectedBug.SettledWriteApplied,
+                        request.Kind is OperationKind.Put or OperationKind.PutReturningOld
+                    )
+                )
+                    HistoryRecorder.MarkInNetwork(s.Token!);
+            }
         }
         else if (_random.NextDouble() < 0.02)
         {

@@ -288,5 +288,5 @@ public sealed class SerializabilityCheckerTests
         new(operations, Outcome.Done, call, @return);
 
     private static HistoryTransaction Unknown(long call, params Operation[] operations) =>
-        new(operations, Outcome.Unknown, call, call + 1);
+        new(operations, Outcome.Unknown, call, Operation.Never);
 }

@@ -69,15 +69,26 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
             var needsVersions = bug is InjectedBug.VersionReused or InjectedBug.OldVersion;
             // These bugs can occur only in rare situations, so they need a higher injection rate.
             var rare =
-                bug is InjectedBug.UnknownWriteAppliedTwice or InjectedBug.RefusedWriteApplied or InjectedBug.NonMonotonicRead;
+                bug
+                is InjectedBug.UnknownWriteAppliedTwice
+                    or InjectedBug.SettledWriteApplied
+                    or InjectedBug.RefusedWriteApplied
+                    or InjectedBug.NonMonotonicRead;
+            var needsContention = bug is InjectedBug.NonMonotonicRead or InjectedBug.SettledWriteApplied;
             var simulation = new RegisterSimulation(
                 new SimulationOptions(seed)
                 {
                     Bug = bug,
                     BugRate = rare ? 1 : 0.05,
-                    UnknownRate = rare ? 0.05 : 0.02,
-                    Keys = bug == InjectedBug.NonMonotonicRead ? 2 : 10,
-                    Clients = bug == InjectedBug.NonMonotonicRead ? 8 : 16,
+                    UnknownRate =
+                        bug == InjectedBug.SettledWriteApplied ? 0.2
+                        : rare ? 0.05
+                        : 0.02,
+                    Keys = needsContention ? 2 : 10,
+                    Clients =
+                        bug == InjectedBug.SettledWriteApplied ? 2
+                        : needsContention ? 8
+                        : 16,
                     Versions = needsVersions || seed % 2 == 0,
                 }
             );

@@ -2,7 +2,7 @@
 // algorithm.
 //
 // A configuration consists of the set of linearized operations and the register state. The search can skip a configuration that
-// it reaches a second time.
+// it reaches a second time, or with fewer indeterminate operations left to use than on an earlier visit.
 //
 // Configurations are stored exactly, not as hashes. They stay small because completed operations are linearized almost in call
 // order, so one number represents the whole linearized prefix.
@@ -11,15 +11,19 @@ namespace Firecloud.TestSupport.Checker;
 internal sealed class ConfigurationSet(int certainCount, int indeterminateCount)
 {
     private readonly HashSet<ulong[]> _seen = new(WordsComparer.Instance);
+
+    // For each configuration that ends with a completed operation, the sets of indeterminate operations used by its visits.
+    private readonly Dictionary<ulong[], List<ulong[]>> _visits = new(WordsComparer.Instance);
     private readonly ulong[] _certain = new ulong[(certainCount >> 6) + 1];
     private readonly ulong[] _indeterminate = new ulong[(indeterminateCount >> 6) + 1];
     private readonly Dictionary<RegisterState, uint> _states = [];
 
-    public int Count => _seen.Count;
+    public int Count => _seen.Count + _visits.Count;
 
     public bool IsCertainPlaced(int i) => (_certain[i >> 6] >> (i & 63) & 1) != 0;
 
-    public bool IsIndeterminatePlaced(int i) => (_indeterminate[i >> 6] >> (i & 63) & 1) != 0;
+    /// <summary>Returns true if the operation was placed, or was settled by an operation that was placed.</summary>
+    public bool IsIndeterminateUsed(int i) => (_indeterminate[i >> 6] >> (i & 63) & 1) != 0;
 
     public void ToggleCertain(int i) => _certain[i >> 6] ^= 1UL << (i & 63);
 
@@ -41,12 +45,43 @@ internal sealed class ConfigurationSet(int certainCount, int indeterminateCount)
         var to = _certain.Length;
         while (to > from && _certain[to - 1] == 0)
             to--;
-        var key = new ulong[2 + to - from + _indeterminate.Length];
+        var key = new ulong[2 + to - from + (pending < 0 ? 0 : _indeterminate.Length)];
         key[0] = (ulong)(uint)firstMissing << 32 | StateId(state);
         key[1] = pending < 0 ? 0 : (ulong)(uint)(pending + 1) << 32 | StateId(beforePending);
         _certain.AsSpan(from, to - from).CopyTo(key.AsSpan(2));
+        if (pending < 0)
+            return AddVisit(key);
         _indeterminate.CopyTo(key.AsSpan(2 + to - from));
         return _seen.Add(key);
+    }
+
+    private bool AddVisit(ulong[] key)
+    {
+        if (!_visits.TryGetValue(key, out var visits))
+        {
+            _visits.Add(
+                key,
+                [
+                    [.. _indeterminate],
+                ]
+            );
+            return true;
+        }
+        if (visits.Exists(earlier => IsSubset(earlier, _indeterminate)))
+            return false;
+        visits.RemoveAll(earlier => IsSubset(_indeterminate, earlier));
+        visits.Add([.. _indeterminate]);
+        return true;
+    }
+
+    private static bool IsSubset(ulong[] part, ulong[] whole)
+    {
+        for (var i = 0; i < part.Length; i++)
+        {
+            if ((part[i] & ~whole[i]) != 0)
+                return false;
+        }
+        return true;
     }
 
     private uint StateId(RegisterState state)

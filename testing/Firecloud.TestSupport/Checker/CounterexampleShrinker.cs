@@ -152,10 +152,17 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
     private static bool IsViolation(List<Operation> history, CheckerOptions limits) =>
         new KeySearch(history, limits, new SearchBudget(limits)).Run() == Verdict.Violation;
 
-    private static Operation AsIndeterminate(Operation o) => o with { Return = Operation.Never, Response = Response.Unknown };
+    private static Operation AsIndeterminate(Operation o) =>
+        o with
+        {
+            Return = Operation.Never,
+            GivenUpAt = Operation.Never,
+            Response = Response.Unknown,
+        };
 
     // Removes operations with an unknown outcome whose effect no completed operation could have observed, directly or indirectly.
-    // Of several such writes with the same effect, at most one per observer is kept.
+    // Of several such writes with the same effect, at most one per observer is kept. A write can stand in for another
+    // only if it was called no later and given up no earlier.
     private static List<Operation> RemoveUnobservable(List<Operation> history)
     {
         var observers = history.Where(o => o.IsCertain && ObservesValue(o)).ToList();
@@ -169,8 +176,11 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
         } while (observers.Count + useful.Count > consumers.Count);
         foreach (var equivalent in indeterminate.Where(o => !o.IsComputed).GroupBy(EquivalentOperations.GetEffect))
         {
-            foreach (var redundant in equivalent.Skip(observers.Count))
-                useful.Remove(redundant);
+            foreach (var (index, write) in equivalent.Index())
+            {
+                if (equivalent.Take(index).Count(earlier => earlier.GivenUpAt >= write.GivenUpAt) >= observers.Count)
+                    useful.Remove(write);
+            }
         }
         return history.Where(o => o.IsCertain || useful.Contains(o)).ToList();
     }

@@ -8,8 +8,8 @@ namespace Firecloud.TestSupport.Checker;
 internal static class EquivalentOperations
 {
     /// <returns>
-    /// For each operation in <paramref name="indeterminate"/>, the index of the previous equivalent operation in call order, or
-    /// -1 if there is none.
+    /// For each operation in <paramref name="indeterminate"/>, the index of the previous equivalent operation, or -1 if there is
+    /// none. The operations are ordered by the time at which they were given up, and then by their calls.
     /// </returns>
     public static int[] Find(IReadOnlyList<Operation> all, IReadOnlyList<Operation> indeterminate)
     {
@@ -17,9 +17,8 @@ internal static class EquivalentOperations
         var hasComputedWrites = all.Any(o => o.IsComputed);
         var last = new Dictionary<(OperationKind Kind, string? Value, string?, HistoryVersion?, long), int>();
         var previousEquivalents = new int[indeterminate.Count];
-        for (var i = 0; i < indeterminate.Count; i++)
+        foreach (var (i, o) in indeterminate.Index().OrderBy(entry => entry.Item.GivenUpAt))
         {
-            var o = indeterminate[i];
             var effect = GetEffect(o);
             if (effect.Kind == OperationKind.Put && !hasComputedWrites && !distinguishableValues.Contains(o.Value))
                 effect.Value = null;

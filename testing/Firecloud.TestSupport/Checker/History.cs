@@ -2,8 +2,8 @@
 //
 // An Operation is one call by one client on one key, and it has one of three outcomes. Done means that the operation took effect
 // exactly once between its call and its return. Refused means that it never takes effect, so the checker ignores it. Unknown
-// means that it may take effect at any time after the call, even after the return, or never. A call that never returned also
-// counts as Unknown.
+// means that it may take effect after the call, even after the return, or never. Strictness limits how late that can be. A call
+// that never returned also counts as Unknown.
 //
 // A response field that the server did not return must stay unset, and it is then not checked. A guessed value causes false
 // violations.
@@ -184,6 +184,9 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
 {
     public const long Never = long.MaxValue;
 
+    private readonly long? _givenUpAt;
+    private readonly Access? _access;
+
     /// <summary>
     /// Gets the value to store, or null if the operation has none. For a compare-and-set, null deletes the key.
     /// </summary>
@@ -204,6 +207,26 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
     public long Call { get; init; }
     public long Return { get; init; } = Never;
     public Response Response { get; init; } = Response.Unknown;
+
+    /// <summary>
+    /// Gets the time after which other operations settle this one, if its outcome is unknown. The default is
+    /// <see cref="Return"/>. Use a later time, or <see cref="Never"/>, for a request that was still in the network.
+    /// </summary>
+    public long GivenUpAt
+    {
+        get => _givenUpAt ?? Return;
+        init => _givenUpAt = value;
+    }
+
+    /// <summary>Gets the access that decides whether the operation settles others. The default follows from the kind.</summary>
+    public Access Access
+    {
+        get => _access ?? (Kind == OperationKind.Get || IsMissedTouch ? Access.Read : Access.Write);
+        init => _access = value;
+    }
+
+    // A touch stands for GETEX, whose miss is a cache miss.
+    private bool IsMissedTouch => Kind == OperationKind.Touch && Response.Applied == false;
 
     /// <summary>
     /// Gets a value indicating whether the operation definitely took effect between its call and its return. If false, the
@@ -259,6 +282,8 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
     public override string ToString()
     {
         var returnTime = Return == Never ? "never" : Return.ToString(System.Globalization.CultureInfo.InvariantCulture);
-        return $"client {Client} [{Call} .. {returnTime}] {HistoryText.FormatRequest(this)} -> {HistoryText.FormatResponse(this)}";
+        var bound = Response.Outcome == Outcome.Unknown ? HistoryText.FormatGivenUp(GivenUpAt) : "";
+        return $"client {Client} [{Call} .. {returnTime}] {HistoryText.FormatRequest(this)} -> {HistoryText.FormatResponse(this)}"
+            + bound;
     }
 }

@@ -22,6 +22,8 @@ public sealed class HistoryRecorder
 
         internal Operation Operation => Volatile.Read(ref _operation);
 
+        internal void SetGivenUpAt(long time) => Volatile.Write(ref _operation, Operation with { GivenUpAt = time });
+
         internal void Finish(long time, Response response)
         {
             var pending = Operation;
@@ -39,6 +41,9 @@ public sealed class HistoryRecorder
 
     private readonly ConcurrentQueue<Token> _tokens = new();
     private long _time;
+
+    /// <summary>Gets the time for which a request with an unknown outcome may still be in transit after its return.</summary>
+    public TimeSpan TransitTime { get; init; }
 
     /// <summary>Returns a timestamp that is later than all recorded events and earlier than all future events.</summary>
     public long Now() => Interlocked.Increment(ref _time);
@@ -66,10 +71,31 @@ public sealed class HistoryRecorder
         ArgumentNullException.ThrowIfNull(token);
         ArgumentNullException.ThrowIfNull(response);
         token.Finish(Interlocked.Increment(ref _time), response);
+        if (response.Outcome == Outcome.Unknown && TransitTime > TimeSpan.Zero)
+            _ = MarkInTransitAsync(token);
+    }
+
+    /// <summary>
+    /// Records that a request could still reach the store after its client received an unknown outcome. Do not call this method
+    /// concurrently with <see cref="Return"/> for the same token.
+    /// </summary>
+    /// <param name="token">The operation.</param>
+    /// <param name="until">The time from <see cref="Now"/> by which the request had arrived or was lost, if it is known.</param>
+    public static void MarkInNetwork(Token token, long until = Operation.Never)
+    {
+        ArgumentNullException.ThrowIfNull(token);
+        token.SetGivenUpAt(until);
     }
 
     /// <summary>
     /// Returns all recorded operations in call order. Operations that have not returned yet have an unknown outcome.
     /// </summary>
     public IReadOnlyList<Operation> ToHistory() => [.. _tokens.Select(t => t.Operation).OrderBy(o => o.Call)];
+
+    private async Task MarkInTransitAsync(Token token)
+    {
+        MarkInNetwork(token);
+        await Task.Delay(TransitTime);
+        MarkInNetwork(token, Now());
+    }
 }

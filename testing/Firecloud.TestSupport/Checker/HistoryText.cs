@@ -42,5 +42,7 @@ internal static class HistoryText
         return o.Response.Version is { } version ? $"{text} @{version}" : text;
     }
 
+    public static string FormatGivenUp(long time) => time == Operation.Never ? "" : $" (given up at {time})";
+
     public static string Quote(string? value) => value is null ? "absent" : $"\"{value}\"";
 }

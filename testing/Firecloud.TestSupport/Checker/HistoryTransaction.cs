@@ -8,9 +8,21 @@ namespace Firecloud.TestSupport.Checker;
 /// </param>
 /// <param name="Outcome">The outcome of the transaction as a whole.</param>
 /// <param name="Call">The time of the call, on the same clock as <see cref="Operation.Call"/>.</param>
-/// <param name="Return">The time at which the transaction returned. It is ignored unless the outcome is Done.</param>
+/// <param name="Return">The time at which the transaction returned, or <see cref="Operation.Never"/>.</param>
 public sealed record HistoryTransaction(IReadOnlyList<Operation> Operations, Outcome Outcome, long Call, long Return)
 {
+    private readonly long? _givenUpAt;
+
+    /// <summary>
+    /// Gets the equivalent of <see cref="Operation.GivenUpAt"/>. A later operation on any key that the transaction writes settles
+    /// the whole transaction.
+    /// </summary>
+    public long GivenUpAt
+    {
+        get => _givenUpAt ?? Return;
+        init => _givenUpAt = value;
+    }
+
     /// <summary>
     /// Gets the ID of the connection that sent the transaction, or null if only real time orders the transaction. A client that
     /// reconnects must use a new ID.
@@ -31,7 +43,7 @@ public sealed record HistoryTransaction(IReadOnlyList<Operation> Operations, Out
             operation.IsCertain ? Outcome.Done
             : operation.Response.Outcome == Outcome.Refused ? Outcome.Refused
             : Outcome.Unknown;
-        return new HistoryTransaction([operation], outcome, operation.Call, operation.Return);
+        return new HistoryTransaction([operation], outcome, operation.Call, operation.Return) { GivenUpAt = operation.GivenUpAt };
     }
 
     /// <summary>
@@ -42,5 +54,6 @@ public sealed record HistoryTransaction(IReadOnlyList<Operation> Operations, Out
     public override string ToString() =>
         $"[{Call} .. {(Outcome == Outcome.Done ? Return : Outcome)}] "
         + (Connection is { } connection ? $"connection {connection} #{Sequence}: " : "")
-        + string.Join("; ", Operations.Select(o => $"{HistoryText.FormatRequest(o)} -> {HistoryText.FormatResponse(o)}"));
+        + string.Join("; ", Operations.Select(o => $"{HistoryText.FormatRequest(o)} -> {HistoryText.FormatResponse(o)}"))
+        + (Outcome == Outcome.Unknown ? HistoryText.FormatGivenUp(GivenUpAt) : "");
 }

@@ -3,22 +3,24 @@
 // Porcupine. It linearizes one eligible operation at a time and backtracks when none fits.
 //
 // Certain (completed) operations must all be placed between their call and their return, and the search succeeds when the last
-// one is placed. Indeterminate operations may be placed at any time after their call, or never.
+// one is placed. Indeterminate operations may be placed at any time after their call, or never. Placing a certain operation
+// closes the indeterminate operations that it settles (see Strictness), so that they can no longer be placed.
 //
 // Four rules prune the search without changing the verdict. They restrict it to the valid order that has the fewest indeterminate
-// operations, places them as late as possible, and takes equivalent ones in call order.
+// operations, places them as late as possible, and takes equivalent ones in a fixed order.
 //
 // 1. Read rule: if a completed read-only operation is valid in the current state and leaves it unchanged, the operation is placed
 // immediately, and no alternatives are tried. The rule does not cover writes that happen to have no effect, such as a delete of
-// an absent key.
+// an absent key. It also does not cover an operation that would close an indeterminate one.
 //
 // 2. No-effect rule: an indeterminate operation that does not change the value is not placed.
 //
 // 3. Dependency rule: the operation after an indeterminate operation u must depend on u. If omitting u, or moving u after that
-// operation, gives a state that is at least as permissive, u is not placed here.
+// operation, gives a state that is at least as permissive, u is not placed here. However, u cannot move after an
+// operation that settles it.
 //
-// 4. Equivalence rule: indeterminate operations with the same effect are placed in call order. Values that nothing in the history
-// distinguishes count as equal.
+// 4. Equivalence rule: of the indeterminate operations with the same effect that can be placed, only the one that was
+// given up first is tried. Values that nothing in the history distinguishes count as equal.
 //
 // BruteForceAgreementTests checks all four rules against an exhaustive search.
 namespace Firecloud.TestSupport.Checker;
@@ -30,11 +32,20 @@ internal sealed class KeySearch
 
     // One entry of the backtracking stack. Id identifies the linearized operation: completed operations are numbered first,
     // followed by the operations with an unknown outcome.
-    private readonly record struct Frame(int Id, RegisterState State, int Pending, RegisterState BeforePending, bool IsForced);
+    // Closed lists the indeterminate operations that were open until this operation settled them.
+    private readonly record struct Frame(
+        int Id,
+        RegisterState State,
+        int Pending,
+        RegisterState BeforePending,
+        bool IsForced,
+        int[] Closed
+    );
 
     private readonly List<Operation> _certain;
     private readonly List<Operation> _indeterminate;
     private readonly int[] _previousEquivalent;
+    private readonly Strictness _strictness;
     private readonly RegisterModel _model;
     private readonly EventList _events;
     private readonly VersionRanks _ranks;
@@ -57,6 +68,7 @@ internal sealed class KeySearch
         _certain = all.Where(o => o.IsCertain).ToList();
         _indeterminate = all.Where(o => !o.IsCertain).ToList();
         _previousEquivalent = EquivalentOperations.Find(all, _indeterminate);
+        _strictness = options.Strictness;
         _model = new RegisterModel(options.UseVersions);
         _events = new EventList(_certain);
         _ranks = new VersionRanks(_certain, options.UseVersions && options.PruneByVersions);
@@ -117,7 +129,19 @@ internal sealed class KeySearch
             indeterminateIndex++
         )
         {
+            if (_configurations.IsIndeterminateUsed(indeterminateIndex) || HasOpenEquivalent(indeterminateIndex, firstReturn))
+                continue;
             if (TryLinearize(_certain.Count + indeterminateIndex, isForced: false))
+                return true;
+        }
+        return false;
+    }
+
+    private bool HasOpenEquivalent(int indeterminateIndex, long latestCall)
+    {
+        for (var i = _previousEquivalent[indeterminateIndex]; i != None; i = _previousEquivalent[i])
+        {
+            if (!_configurations.IsIndeterminateUsed(i) && _indeterminate[i].Call <= latestCall)
                 return true;
         }
         return false;
@@ -128,11 +152,32 @@ internal sealed class KeySearch
         for (var node = _events.First; _events.IsCall(node); node = _events.Next(node))
         {
             var id = EventList.OperationAt(node);
-            if (RegisterModel.IsReadOnly(_certain[id]) && CanLinearize(id, out var next) && next == _state)
+            if (!RegisterModel.IsReadOnly(_certain[id]) || !CanLinearize(id, out var next))
+                continue;
+            if (next == _state && FindClosedBy(id).Length == 0)
                 return id;
         }
         return None;
     }
+
+    private int[] FindClosedBy(int id)
+    {
+        if (id >= _certain.Count || !_strictness.IsSettling(_certain[id]))
+            return [];
+        List<int>? closed = null;
+        for (var i = 0; i < _indeterminate.Count && _indeterminate[i].Call < _certain[id].Call; i++)
+        {
+            if (!_configurations.IsIndeterminateUsed(i) && Settles(_certain[id], _indeterminate[i]))
+            {
+                closed ??= [];
+                closed.Add(i);
+            }
+        }
+        return closed is null ? [] : [.. closed];
+    }
+
+    private bool Settles(Operation certain, Operation indeterminate) =>
+        indeterminate.GivenUpAt < certain.Call && _strictness.IsSettling(certain);
 
     private bool CanLinearize(int id, out RegisterState next)
     {
@@ -145,13 +190,6 @@ internal sealed class KeySearch
                 && DependsOnPending(_certain[id], next);
         }
         var indeterminateIndex = id - _certain.Count;
-        if (_configurations.IsIndeterminatePlaced(indeterminateIndex))
-            return false;
-        if (
-            _previousEquivalent[indeterminateIndex] != None
-            && !_configurations.IsIndeterminatePlaced(_previousEquivalent[indeterminateIndex])
-        )
-            return false;
         _model.TryStep(_indeterminate[indeterminateIndex], _state, out next);
         return next.Value != _state.Value && DependsOnPending(_indeterminate[indeterminateIndex], next);
     }
@@ -166,7 +204,7 @@ internal sealed class KeySearch
             return true;
         if (stateWithoutPending.Allows(next))
             return false;
-        if (!o.IsCertain)
+        if (!o.IsCertain || Settles(o, _indeterminate[_pending]))
             return true;
         _model.TryStep(_indeterminate[_pending], stateWithoutPending, out var swapped);
         return !swapped.Allows(next);
@@ -176,10 +214,11 @@ internal sealed class KeySearch
     {
         if (!CanLinearize(id, out var next))
             return false;
-        _path.Push(new Frame(id, _state, _pending, _beforePending, isForced));
+        var frame = new Frame(id, _state, _pending, _beforePending, isForced, FindClosedBy(id));
+        _path.Push(frame);
         (_pending, _beforePending) = id < _certain.Count ? (None, default) : (id - _certain.Count, _state);
         _state = next;
-        TogglePlacement(id, placing: true);
+        TogglePlacement(frame, placing: true);
         var firstMissing = _remainingCertain == 0 ? _certain.Count : EventList.OperationAt(_events.First);
         if (_configurations.Add(firstMissing, _state, _pending, _beforePending))
         {
@@ -209,12 +248,15 @@ internal sealed class KeySearch
     {
         var frame = _path.Pop();
         (_state, _pending, _beforePending) = (frame.State, frame.Pending, frame.BeforePending);
-        TogglePlacement(frame.Id, placing: false);
+        TogglePlacement(frame, placing: false);
         return frame;
     }
 
-    private void TogglePlacement(int id, bool placing)
+    private void TogglePlacement(Frame frame, bool placing)
     {
+        var id = frame.Id;
+        foreach (var closed in frame.Closed)
+            _configurations.ToggleIndeterminate(closed);
         if (id >= _certain.Count)
         {
             _configurations.ToggleIndeterminate(id - _certain.Count);

@@ -35,6 +35,9 @@ public sealed record CheckerOptions
     /// </summary>
     public bool PruneByVersions { get; init; } = true;
 
+    /// <summary>Gets the operations that settle earlier writes with an unknown outcome.</summary>
+    public Strictness Strictness { get; init; } = Strictness.Writes;
+
     /// <summary>Gets a value indicating whether a non-linearizable history is reduced to a small counterexample.</summary>
     public bool Shrink { get; init; } = true;
 

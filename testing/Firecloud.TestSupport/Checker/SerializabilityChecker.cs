@@ -7,7 +7,7 @@
 //
 // The order must also respect the program order of each connection. A transaction takes effect after the earlier transactions
 // of its connection, even if they were in flight together. A transaction with an unknown outcome therefore takes effect before
-// the later transactions of its connection, or never.
+// the later transactions of its connection, or never. The same holds for the transactions that settle it (see Strictness).
 using System.Numerics;
 
 namespace Firecloud.TestSupport.Checker;
@@ -27,20 +27,24 @@ public sealed class SerializabilityChecker
     private readonly ProgramOrder _programOrder;
     private readonly ObservedValues _observed;
 
+    // For each completed transaction, the unknown-outcome transactions that cannot take effect after it.
+    private readonly BigInteger[] _consumedBy;
+
     // For each visited search position, the sets of unknown-outcome transactions that were consumed to reach it. A transaction is
-    // consumed once it, or a later transaction on the same connection, has taken effect.
+    // consumed once it, a later transaction on the same connection, or a transaction that settles it has taken effect.
     private readonly Dictionary<Position, List<BigInteger>> _visited = [];
     private readonly long _maxSteps;
     private long _steps;
     private int _longestPrefix;
 
-    private SerializabilityChecker(IEnumerable<HistoryTransaction> history, long maxSteps)
+    private SerializabilityChecker(IEnumerable<HistoryTransaction> history, long maxSteps, Strictness strictness)
     {
         var all = history.OrderBy(t => t.Call).ToList();
         _done = [.. all.Where(t => t.Outcome == Outcome.Done)];
         _unknown = [.. all.Where(t => t.Outcome == Outcome.Unknown && !IsReadOnly(t))];
         _programOrder = new ProgramOrder(_done, _unknown);
         _observed = new ObservedValues(_done, _unknown);
+        _consumedBy = [.. _done.Select((t, i) => _programOrder.OfDone[i].Unknown | FindSettled(t, strictness))];
         _maxSteps = maxSteps;
         foreach (var operation in all.SelectMany(t => t.Operations))
             _keyIndexes.TryAdd(operation.Key, _keyIndexes.Count);
@@ -49,10 +53,15 @@ public sealed class SerializabilityChecker
     /// <summary>Checks a history of at most a few thousand transactions.</summary>
     /// <param name="history">The transactions, in any order.</param>
     /// <param name="maxSteps">The number of search steps after which the verdict is <see cref="Verdict.Undecided"/>.</param>
+    /// <param name="strictness">The operations that settle earlier transactions with an unknown outcome.</param>
     /// <returns>The verdict. Unless it is <see cref="Verdict.Ok"/>, its text lists the history.</returns>
-    public static CheckResult Check(IEnumerable<HistoryTransaction> history, long maxSteps = 20_000_000)
+    public static CheckResult Check(
+        IEnumerable<HistoryTransaction> history,
+        long maxSteps = 20_000_000,
+        Strictness strictness = Strictness.Writes
+    )
     {
-        var checker = new SerializabilityChecker(history, maxSteps);
+        var checker = new SerializabilityChecker(history, maxSteps, strictness);
         if (checker.Search(new Position(0, new RegisterState[checker._keyIndexes.Count]), 0, 0))
             return new CheckResult(Verdict.Ok, null, [], checker._steps, "The history is strictly serializable.");
         var (verdict, summary) =
@@ -64,8 +73,25 @@ public sealed class SerializabilityChecker
         return new CheckResult(verdict, null, [], checker._steps, $"{text}\nNo order includes all lines up to the marked one.");
     }
 
-    private static bool IsReadOnly(HistoryTransaction transaction) =>
-        transaction.Operations.All(o => o.Kind == OperationKind.Get || (o.IsCertain && RegisterModel.IsReadOnly(o)));
+    private static bool IsReadOnly(HistoryTransaction transaction) => transaction.Operations.All(IsReadOnly);
+
+    private static bool IsReadOnly(Operation o) => o.Kind == OperationKind.Get || (o.IsCertain && RegisterModel.IsReadOnly(o));
+
+    private BigInteger FindSettled(HistoryTransaction done, Strictness strictness)
+    {
+        var settled = BigInteger.Zero;
+        foreach (var (index, unknown) in _unknown.Index())
+        {
+            if (unknown.GivenUpAt < done.Call && unknown.Operations.Any(IsSettledWrite))
+                settled |= BigInteger.One << index;
+        }
+        return settled;
+
+        bool IsSettledWrite(Operation write) =>
+            write.Access == Access.Write
+            && !IsReadOnly(write)
+            && done.Operations.Any(o => o.Key == write.Key && strictness.IsSettling(o));
+    }
 
     // Returns true if the serial order can be extended with all remaining completed transactions. Those with an index below
     // 'first' are already in the order.
@@ -90,8 +116,8 @@ public sealed class SerializabilityChecker
             if (!AreOrdered(_programOrder.OfDone[i], position))
                 continue;
             // Append a valid read-only transaction to the order without trying alternatives. This shortcut is safe unless it
-            // would prevent an earlier unknown-outcome transaction on the same connection from taking effect.
-            var consumesNothing = (_programOrder.OfDone[i].Unknown & ~usedUnknown).IsZero;
+            // would prevent an unknown-outcome transaction from taking effect.
+            var consumesNothing = (_consumedBy[i] & ~usedUnknown).IsZero;
             if (consumesNothing && IsReadOnly(_done[i]) && Apply(_done[i], position.Keys) == position.Keys)
                 return Search(position with { Ordered = position.Ordered | (BigInteger.One << i) }, usedUnknown, first);
             candidates.Add(i);
@@ -110,7 +136,7 @@ public sealed class SerializabilityChecker
         if (Apply(_done[index], position.Keys) is not { } keys)
             return false;
         var next = new Position(position.Ordered | (BigInteger.One << index), keys);
-        var nextUsed = usedUnknown | _programOrder.OfDone[index].Unknown;
+        var nextUsed = usedUnknown | _consumedBy[index];
         return !LosesValue(_done[index], position, next, nextUsed) && Search(next, nextUsed, first);
     }
 
@@ -201,6 +227,7 @@ public sealed class SerializabilityChecker
             || _unknown[other] is not { Connection: null, Operations: [var substitute] }
             || substitute.Key != original.Key
             || substitute.Kind != original.Kind
+            || _unknown[other].GivenUpAt > _unknown[index].GivenUpAt
         )
             return false;
         return original switch
