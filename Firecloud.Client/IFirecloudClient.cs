@@ -477,7 +477,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <exception cref="FirecloudRefusedException">The cluster was unavailable, or the wait time expired.</exception>
     /// <exception cref="FirecloudOutcomeUnknownException">
     /// The cluster did not confirm an attempt. The caller does not hold the lock, but other callers may be blocked until the
-    /// lease of that attempt ends.
+    /// client has released it in the background or the lease of that attempt ends.
     /// </exception>
     /// <exception cref="OperationCanceledException">The wait was cancelled. The caller does not hold the lock.</exception>
     /// <example>

@@ -48,7 +48,7 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
     private static OperationResult Interrupted { get; } =
         OperationResult.Unknown(
             "The client stopped waiting after the write was sent, for example because it was closed or the call timed out. "
-                + "The write may have been applied or may still be applied. Read the key before you retry."
+                + "The write may have been applied or may still be applied. A completed write of the key settles it."
         );
 
     internal sealed override bool TryMarkSent() =>

@@ -106,13 +106,13 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
         store.Submit(_key, Renewal, AttemptTimeout, onResult);
 
     /// <summary>
-    /// Cleans up after a failed acquisition. If any attempt may have acquired the lock or queued the caller, a release is sent in
-    /// the background.
+    /// Cleans up after a failed acquisition. If any attempt may have acquired the lock or queued the caller, the lock is
+    /// released in the background.
     /// </summary>
     public void Withdraw(StoreOperations store)
     {
         if (_mayBeAcquired || _mayBeQueued)
-            _ = ReleaseAsync(store);
+            _ = WithdrawAsync(store);
     }
 
     /// <summary>Releases the lock, if this holder still has the lock.</summary>
@@ -146,6 +146,19 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
             }
             if (current.Kind == ResultKind.Done && !current.Value.AsSpan().SequenceEqual(holder))
                 return;
+        }
+    }
+
+    // The outage that has failed the acquisition usually fails the first release too. The unknown attempt could then take effect
+    // when the outage ends, and block the lock for a whole lease. The time limit keeps a long outage from accumulating releases.
+    private async Task WithdrawAsync(StoreOperations store)
+    {
+        var startedAt = store.Time.GetTimestamp();
+        while (await ReleaseAsync(store).ConfigureAwait(false) is { Kind: not ResultKind.Done })
+        {
+            if (!_mayBeAcquired || !store.IsOpen || store.Time.GetElapsedTime(startedAt) >= Lease)
+                return;
+            await Task.Delay(RetryDelay, store.Time).ConfigureAwait(false);
         }
     }
 

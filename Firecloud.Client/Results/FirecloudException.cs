@@ -37,6 +37,10 @@ public sealed class FirecloudRefusedException(RefusalReason reason, string messa
 /// Thrown when a write may have taken effect or may still take effect, at most once. Retry the write only if applying it twice is
 /// harmless. If the write was cancelled in flight, the inner exception is an <see cref="OperationCanceledException"/>.
 /// </summary>
+/// <remarks>
+/// Unless its request is still in the network, the write takes effect before the next completed write of its key or never. That
+/// also holds for a write that changes nothing, such as a delete of an absent key or a compare-and-set whose condition fails.
+/// </remarks>
 /// <param name="message">The message that describes the error.</param>
 /// <param name="innerException">The exception that caused this exception, if any.</param>
 public sealed class FirecloudOutcomeUnknownException(string message, Exception? innerException = null)

@@ -79,6 +79,7 @@ public sealed record Done<T>(T Value) : FirecloudResult<T>;
 public sealed record Refused<T>(RefusalReason Reason, string Message, int VotesReachable, int VotesNeeded) : FirecloudResult<T>;
 
 /// <summary>The result of a write that may have taken effect or may still take effect, at most once.</summary>
+/// <remarks>See <see cref="FirecloudOutcomeUnknownException"/> for how to settle the outcome.</remarks>
 /// <typeparam name="T">The type of the value that a successful operation returns.</typeparam>
 /// <param name="Message">A human-readable message that explains why the outcome is unknown.</param>
 public sealed record Unknown<T>(string Message) : FirecloudResult<T>;

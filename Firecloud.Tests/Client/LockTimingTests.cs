@@ -6,6 +6,7 @@ using Firecloud.Client.Locks;
 using Firecloud.Extensions;
 using Firecloud.Hosting;
 using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using static Firecloud.Tests.Client.ScriptedNode;
 
@@ -83,6 +84,24 @@ public sealed class LockTimingTests : IAsyncLifetime
         await _node.RespondAsync(Unknown);
         await _node.RespondAsync(isRenewalRefused ? NoQuorum : NotMatched(null));
         await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => locking);
+    }
+
+    [Fact]
+    public async Task TryLock_retries_its_release_after_an_acquire_with_an_unknown_outcome()
+    {
+        var locking = _node.Client.TryLockAsync("k", NoWait with { Lease = TimeSpan.FromHours(1) });
+        await _node.RespondAsync(Unknown);
+        await _node.RespondAsync(NoQuorum);
+        await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => locking);
+        Assert.True((await _node.RespondAsync(NoQuorum)).DeletesKey);
+
+        await Polling.UntilAsync(() =>
+        {
+            _node.Time.Advance(TimeSpan.FromMilliseconds(200));
+            return _node.QueuedRequestCount > 0;
+        });
+
+        Assert.True((await _node.RespondAsync(Applied())).DeletesKey);
     }
 
     [Fact]
