@@ -88,7 +88,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     public string? GetDenial(Request request) =>
         GetDenial(
             request.Operation.RequiresAdmin || request.Key == LastBackup.Key ? AccessLevel.Admin
-                : request.Operation.IsRead && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
+                : request.Operation is { IsRead: true, SettlesKey: false } && !TransactionKeys.IsSlot(request.Key.Span)
+                    ? AccessLevel.Read
                 : TransactionKeys.IsBackupList(request.Key) ? AccessLevel.Admin
                 : AccessLevel.Write,
             Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null

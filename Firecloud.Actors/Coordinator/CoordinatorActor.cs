@@ -15,6 +15,7 @@
 //
 //   receives  CancelRequest, RequestReport     callers and clients   A cancellation; the latencies that a client measured.
 //   receives  RefreshRequest, PromisedBallots  replicas              Keys to rewrite; the promises of the local replica.
+//   both      AgreementRequest and -Response   the local replica     Whether all members have the same records.
 //   sends     RefreshResponse                  replicas              The result of a RefreshRequest.
 //   both      AnnouncementBatch                coordinators          The shards that the sender owns. Also sent to clients.
 //   both      HandOverBatch                    coordinators          Claims and releases of shards.
@@ -23,6 +24,7 @@
 //   receives  CacheSpace, CachesFull           replicas              The sender is short of space for caches.
 //   both      RecentUse                        coordinators          The cache entries that clients have used.
 //   receives  MembershipViewChanged            MembershipActor       The members that are reachable and can vote.
+//   receives  PeerUnreachable, PeerSuspected   the transport         The peer's next writes may have been given up.
 //   receives  ConfigurationInstalled           NodeActor             The members and their votes.
 //   sends     ShardsOwned                      NodeActor             The source of a node event.
 //
@@ -88,7 +90,12 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new ReplyQueue(_fastPath.HasCapacity, SendReplyBatch);
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
-        var gateway = settings.Gateway with { LargeValues = node.LargeValues, Pacer = new(node.Contention) };
+        var gateway = settings.Gateway with
+        {
+            LargeValues = node.LargeValues,
+            Pacer = new(node.Contention),
+            Interruptions = node.Interruptions,
+        };
         var proposer = settings.Proposer with { Caches = settings.Storage.Caches };
         var limits = new CoordinatorLimits(gateway, proposer, settings.MaxGateways, settings.FrameSize) { TickMs = TickMs };
         // Seed the retry jitter with the random ID of this run of the node. The jitter only needs to differ between nodes.
@@ -144,6 +151,15 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 return;
             case MembershipViewChanged view:
                 OnMembershipViewChanged(view);
+                break;
+            case PeerUnreachable unreachable:
+                _coordinator.OnPeerSilent(unreachable.Peer);
+                _otherCells.TryHandlePeerEvent(unreachable);
+                break;
+            case PeerSuspected suspicion:
+                if (suspicion.Suspected)
+                    _coordinator.OnPeerSilent(suspicion.Peer);
+                _otherCells.TryHandlePeerEvent(suspicion);
                 break;
             case ConfigurationInstalled installed:
                 OnConfigurationInstalled(installed);
@@ -557,6 +573,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.RemoteRequestEnded = clientLoad.OnRequestEnded;
         if (_authorizer.WriteAudit is { } audit)
             _coordinator.RemoteRequestEnded += audit.OnRequestEnded;
+        Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
+        Context.System.EventStream.Subscribe(Self, typeof(PeerSuspected));
         _coordinator.OnTick(NowMs);
         _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
         _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = true };

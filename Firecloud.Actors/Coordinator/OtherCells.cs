@@ -47,12 +47,9 @@ internal sealed class OtherCells
 
     public void OnConfigurationInstalled(Configuration configuration, long nowMs)
     {
-        // Subscribe to peer events only if there are other cells, because every connecting client also causes these events.
+        // Subscribe only if there are other cells, because every connecting client also causes this event.
         if (configuration.Placement.HasOtherCells)
-        {
-            foreach (var type in (Type[])[typeof(PeerReachable), typeof(PeerUnreachable), typeof(PeerSuspected)])
-                _system.EventStream.Subscribe(_self, type);
-        }
+            _system.EventStream.Subscribe(_self, typeof(PeerReachable));
         Links.OnTick(nowMs);
         Links.OnHomePlacement(configuration.Placement);
     }

@@ -154,6 +154,9 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <inheritdoc cref="NodeContext.Contention"/>
     internal Contention Contention => _context.Contention;
 
+    /// <inheritdoc cref="NodeContext.Interruptions"/>
+    internal Interruptions Interruptions => _context.Interruptions;
+
     /// <summary>Gets the sizes of the large values in the local store.</summary>
     internal LargeValueSizes LargeValues => _context.LargeValues;
 

@@ -15,6 +15,7 @@
 //   RangePageRequest                RangeActor, MasterActor, replicas  RangePage
 //   ChangesRequest                  WatchActor                         ChangesResponse
 //   anti-entropy, recovery          other replicas                     requests and responses; see Replica.TryHandle
+//   AgreementRequest                the local coordinator              AgreementResponse
 //   Ingest                          MasterActor of another cell        IngestAck
 //   SnapshotRequest                 a backup                           SnapshotResponse
 //   StoreQuery                      PageCollectorActor, EvictorActor   the result, through a callback
@@ -106,7 +107,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private long NowMs => _node.Time.MonotonicMs();
 
     private bool IsRecoveringOrRepairing =>
-        !_replica.CanVote || _replica.AntiEntropy.MissingRecords > 0 || _replica.HasBackgroundWork;
+        !_replica.CanVote
+        || _replica.AntiEntropy is { MissingRecords: > 0 } or { IsHurrying: true }
+        || _replica.HasBackgroundWork;
 
     protected override void OnReceive(object message)
     {
@@ -158,7 +161,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             case ChangesRequest local:
                 _replica.OnChangesRequest(local);
                 break;
-            case RefreshResponse or RangePage:
+            case RefreshResponse or RangePage or AgreementRequest:
                 _replica.TryHandle(message);
                 break;
             case StoreQuery query:

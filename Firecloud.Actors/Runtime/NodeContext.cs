@@ -6,6 +6,7 @@ using Firecloud.Actors.Load;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -111,6 +112,8 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
     public LargeValueSizes LargeValues { get; } = new();
 
     public Contention Contention { get; } = new();
+
+    public Interruptions Interruptions { get; } = new();
 
     public TimeProvider Time => time;
 
@@ -267,6 +270,9 @@ internal sealed class NodeContext
 
     /// <summary>Gets the signal that paces the heavy work of the node's users.</summary>
     public Contention Contention => _shared.Contention;
+
+    /// <summary>Gets the node's process pauses and quorum losses, which the coordinator detects.</summary>
+    public Interruptions Interruptions => _shared.Interruptions;
 
     /// <summary>Gets the hooks of a node in a test cluster, or null for any other node.</summary>
     public INodeTestHooks? TestHooks { get; init; }

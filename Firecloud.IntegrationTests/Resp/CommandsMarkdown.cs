@@ -43,7 +43,8 @@ internal static class CommandsMarkdown
           keys. They can use at most 8,192 keys and, by default, write at most 16 MiB. See [Transactions](redis-protocol.md#transactions).
         - **Pipelining.** The commands of a connection take effect in the order sent. See [Pipelines](redis-protocol.md#pipelines).
         - **Errors.** After an `UNKNOWN` or `PARTIAL` error, or if the connection is lost before the response arrives, the command may have been
-          applied. Read the affected keys before you retry the write. Any other error means that the command was not applied.
+          applied. See [Handling an unknown outcome](../concepts/guarantees.md#handling-an-unknown-outcome).
+          Any other error means that the command was not applied.
         - **Implicit transactions.** Some client libraries wrap every pipeline in MULTI and EXEC. The limits of a transaction then apply to the
           pipeline. If you do not need atomicity, a plain pipeline is faster (in Python, use `pipeline(transaction=False)`).
         - **Reported version.** Firecloud identifies itself as Redis 8.4, the first version with commands that release a lock safely (DELEX, SET IFEQ).

@@ -51,6 +51,7 @@ internal sealed class Coordinator
     private readonly Rules _rules;
     private readonly ulong _boot;
     private readonly GatewayTable _gateways;
+    private readonly ResendChallenges _challenges;
     private readonly HashSet<GatewayPeer> _gatewaysWithReplies = [];
     private readonly ForwardedRequests _forwardedRequests;
     private readonly ClientRequestQueue _clientRequests;
@@ -104,6 +105,8 @@ internal sealed class Coordinator
         _context.LargeValues = limits.Gateway.LargeValues;
         _pulls = new PullTable(Gateway, limits.Gateway.MaxPending);
         _gateways = new GatewayTable(limits.MaxGateways);
+        _challenges = new ResendChallenges(_gateways);
+        Interruptions = limits.Gateway.Interruptions ?? new Interruptions();
         _forwardedRequests = new ForwardedRequests(
             limits.Proposer.MaxInFlightCalls,
             limits.Gateway.AttemptTimeoutMs,
@@ -117,6 +120,8 @@ internal sealed class Coordinator
     public Proposer Proposer { get; private set; }
 
     public Gateway Gateway { get; }
+
+    public Interruptions Interruptions { get; }
 
     /// <summary>
     /// Gets or sets a callback that receives each request of a remote gateway when this node has finished with it. The reply is
@@ -207,7 +212,7 @@ internal sealed class Coordinator
         switch (message)
         {
             case ReplicaResponse response:
-                Proposer.OnResponse(response);
+                OnReplicaResponse(response);
                 return true;
             case RequestBatch batch:
                 OnRequests(batch, replyTo, from);
@@ -227,6 +232,9 @@ internal sealed class Coordinator
             case PromisedBallots promises:
                 OnPromises(promises.ByShard);
                 return true;
+            case AgreementResponse response:
+                _context.Agreement.OnResponse(response);
+                return true;
             case CacheSpace report:
                 Caches.OnReport(report, _context.NowMs);
                 return true;
@@ -243,6 +251,8 @@ internal sealed class Coordinator
         var peer = _gateways.GetOrAdd(batch.Gateway, from, replyTo, _context.LastSequence);
         if (!_rules.AtMostOnce.IsInOrder(peer, batch.Serial))
             return;
+        if (peer.LastSerial == 0)
+            _challenges.OnFirstBatch(peer);
         peer.LastSerial = batch.Serial;
         peer.LastUsedMs = _context.NowMs;
         foreach (var request in batch.Requests)
@@ -253,7 +263,9 @@ internal sealed class Coordinator
             // requests.
             var isFromMember = peer.From is { Principal: null, IsOfOtherCell: false };
             var bypassesQueue = !IsReady || isFromMember || request.ValidationError is not null;
-            if (bypassesQueue)
+            if (request.ValidationError is null && !_challenges.Admit(peer, request))
+                Proposer.RequestResend(request, remote);
+            else if (bypassesQueue)
                 Start(remote);
             else
                 _clientRequests.Submit(remote);
@@ -293,10 +305,26 @@ internal sealed class Coordinator
 
     private void OnHandOvers(HandOverBatch batch)
     {
-        // The members end a warm-up at slightly different times. Follow the first, or the shards would move back and forth.
-        if (!batch.Claim.IsNone && _view.WarmingUp.Contains(batch.From))
-            SetView(_view with { WarmingUp = _view.WarmingUp.Without(batch.From) });
+        if (!batch.Claim.IsNone)
+            EndWarmUp(batch.From);
         _context.HandOvers.OnMessage(batch);
+    }
+
+    // A returning member that cannot reach the owner yet takes over without a claim, which only a rejection reveals.
+    private void OnReplicaResponse(ReplicaResponse response)
+    {
+        var before = _context.Log.Owner.HighestSeen;
+        Proposer.OnResponse(response);
+        var after = _context.Log.Owner.HighestSeen;
+        if (after != before)
+            EndWarmUp(after.Node);
+    }
+
+    // The members end a warm-up at different times. Follow the first, or the shards would move back and forth.
+    private void EndWarmUp(int member)
+    {
+        if (_view.WarmingUp.Contains(member))
+            SetView(_view with { WarmingUp = _view.WarmingUp.Without(member) });
     }
 
     private void OnRefresh(RefreshRequest request)
@@ -318,11 +346,14 @@ internal sealed class Coordinator
         if (!votes.IsQuorum(view.Usable - view.Suspected) && !votes.IsQuorum(view.Usable.Without(_self)))
             view = view with { Suspected = [] };
         _view = view;
+        var hasOutageEnded = Interruptions.SetQuorum(votes.IsQuorum(view.Usable | view.Installing));
         _context.Reachability.InstallingMembers = view.Installing;
         _context.Reachability.DiskFullMembers = view.DiskFull;
         _context.Reserve.Budgets = view.Budgets;
         Proposer.SetReachable(view.Usable, view.Suspected, ineligible: view.Demoted | view.WarmingUp);
         Gateway.SetReachable(view.Usable, view.Suspected | view.Demoted | view.WarmingUp, _context.Reachability.Responding);
+        if (hasOutageEnded)
+            OnInterruptionEnded();
         // Notify the gateways whose requests were forwarded to an owner that has stopped responding. Those gateways cannot
         // observe the owner's failure and would otherwise wait for a timeout.
         foreach (var lost in _forwardedRequests.TakeLost(_context.Reachability.Responding))
@@ -368,6 +399,21 @@ internal sealed class Coordinator
             Proposer.StepDownAll();
         _context.Calls.NowMs = nowMs;
         _lastInputMs = nowMs;
+        if (Interruptions.Wake(nowMs, _limits.TickMs, (long)_limits.Gateway.QuorumGraceMs * Gateway.TimeoutMultiplier))
+            OnInterruptionEnded();
+    }
+
+    /// <summary>
+    /// Records that a member or a client is suspected or unreachable. When it returns, its transport session retransmits requests
+    /// that it may have given up.
+    /// </summary>
+    /// <param name="address">The <see cref="Requester.Address"/> of the peer.</param>
+    public void OnPeerSilent(object address) => _challenges.Challenge(address);
+
+    private void OnInterruptionEnded()
+    {
+        _challenges.ChallengeAll();
+        Gateway.OnInterruptionEnded();
     }
 
     /// <summary>
@@ -457,6 +503,8 @@ internal sealed class Coordinator
         foreach (var (member, batch) in _context.HandOvers.TakeMessages())
             output.Add(new(Destination.Coordinator, [member], batch));
         Proposer.Refreshes.Complete(output);
+        if (_context.Agreement.TakeRequest() is { } agreement)
+            output.Add(new(Destination.Replica, [_self], agreement));
         foreach (var peer in _gatewaysWithReplies)
         {
             foreach (var part in Batching.Split(Drain(peer.Replies), _limits.FrameSize))
@@ -497,6 +545,7 @@ internal sealed class Coordinator
         _context.Log.Advance();
         while (requests.Count > 0 || replies.Count > 0)
         {
+            Gateway.Router.Home.RemoveWithdrawn();
             foreach (var request in Drain(requests))
                 Proposer.Submit(request, LocalOrigin.Instance);
             foreach (var (origin, reply) in Drain(replies))
@@ -519,7 +568,8 @@ internal sealed class Coordinator
     private void ReplyOrForward(RemoteRequest remote, Reply reply)
     {
         var responsive = _context.Reachability.Responsive;
-        var mustForward = remote.IsForwardable && reply.Status == ReplyStatus.Redirect;
+        var mayForward = remote.IsForwardable && !remote.Gateway.MayHaveAbandoned(remote.Request);
+        var mustForward = mayForward && reply.Status == ReplyStatus.Redirect;
         var owner = mustForward ? _configuration.GetOwner(reply.Ballot, responsive) : -1;
         if (mustForward && _context.Reachability.IsDemoted && !responsive.Contains(owner))
             owner = _configuration.GetPreferredOwner(responsive);

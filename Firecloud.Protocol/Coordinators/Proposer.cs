@@ -32,6 +32,9 @@ internal sealed class Proposer
     // The last gap number of each member's replica, and the last call that started before this node knew the number.
     private readonly (ulong Number, ulong LastCallId)[] _gaps = new (ulong, ulong)[Votes.MaxMembers];
 
+    // The time since which the holder of the highest ballot has not responded, or null if it responds.
+    private long? _ownerFailedMs;
+
     public Proposer(Configuration configuration, int self, ulong boot, ProposerLimits limits, Rules? rules = null)
         : this(new ProposerContext(configuration, self, boot, limits, rules ?? Rules.Protocol, previous: null)) { }
 
@@ -65,6 +68,12 @@ internal sealed class Proposer
 
     private Reachability Reachability => Context.Reachability;
 
+    /// <summary>Gets a value indicating whether a quorum responds, but the holder of the highest ballot does not.</summary>
+    public bool MustReplaceOwner =>
+        Context.Log.Owner.HighestSeen is { IsNone: false } ballot
+        && !Reachability.Responding.Contains(ballot.Node)
+        && Reachability.HasQuorum;
+
     /// <summary>
     /// Updates the sets of reachable and suspected members. If no quorum remains, the proposer gives up all shards and
     /// immediately refuses the requests that have not written anything.
@@ -74,7 +83,10 @@ internal sealed class Proposer
     /// <param name="ineligible">The members that respond but should own no shards.</param>
     public void SetReachable(MemberSet members, MemberSet suspected = default, MemberSet ineligible = default)
     {
+        var hadQuorum = Reachability.HasQuorum;
         var reconnected = Reachability.Update(members, suspected, ineligible);
+        if (!hadQuorum && Reachability.HasQuorum)
+            Context.QuorumRegainedMs = Context.NowMs;
         Outbox.Window.Clear();
         Context.DelayedAccepts.Reset();
         Calls.HedgedReads.Window.Clear();
@@ -149,6 +161,10 @@ internal sealed class Proposer
     public void Refuse(Request request, IRequestOrigin origin) =>
         Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.NotReady));
 
+    /// <summary>Rejects a request with a status that makes its gateway resend the same attempt immediately.</summary>
+    public void RequestResend(Request request, IRequestOrigin origin) =>
+        Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.BallotMismatch));
+
     /// <summary>Gives up the ownership of every shard. The next request for a shard then requires a higher ballot.</summary>
     public void StepDownAll() => Context.Log.Owner.StepDown();
 
@@ -171,7 +187,7 @@ internal sealed class Proposer
         foreach (var read in Calls.PendingReads)
             AbortRead(read, ReplyStatus.BallotMismatch); // This status makes the gateway resend the request immediately.
         foreach (var (request, origin) in Context.HandOvers.Held)
-            Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.BallotMismatch));
+            RequestResend(request, origin);
         var next = new Proposer(new ProposerContext(configuration, Context.Self, Context.Boot, Context.Limits, Rules, Context));
         next.Outbox.Replies.AddRange(Outbox.Replies);
         for (var shard = 0; shard < Configuration.Shards; shard++)
@@ -221,6 +237,7 @@ internal sealed class Proposer
         Calls.HedgedReads.HedgeOverdue(nowMs);
         _purger.OnTick();
         Context.ContendedKeys.OnTick(nowMs);
+        Context.Agreement.OnTick();
         Context.LockWaits.OnTick(nowMs);
         Context.DistributedLocks.OnTick(nowMs);
         Calls.Retransmit(
@@ -228,12 +245,12 @@ internal sealed class Proposer
             sentUntilMs: nowMs - Context.Limits.RetransmitAfterMs,
             Reachability.DroppingValues
         );
-        foreach (var read in Calls.PendingReads)
+        foreach (var call in Calls.PendingRecordCalls)
         {
-            var isOverdue = read.SentMs <= nowMs - Context.Limits.ReadQuorumTimeoutMs;
-            if (isOverdue && read.Tally.IsQuorum(Configuration.Votes, Rules))
-                RedirectToOwner(read);
+            if (Calls.Contains(call))
+                EndWaitIfOverdue(call, isOverdue: call.SentMs <= nowMs - Context.Limits.ReadQuorumTimeoutMs);
         }
+        ReplaceFailedOwner();
     }
 
     /// <summary>
@@ -321,6 +338,39 @@ internal sealed class Proposer
         return owner.IsOwner || !Context.HandOvers.TryClaim();
     }
 
+    // Ends a call that waits for the members outside a quorum.
+    private void EndWaitIfOverdue(QuorumCall call, bool isOverdue)
+    {
+        var hasQuorum = call.Tally.IsQuorum(Configuration.Votes, Rules);
+        switch (call)
+        {
+            case ExaminationCall examination when isOverdue:
+                examination.Owner!.Settler.End(examination);
+                break;
+            case RecordCall { Owner: null } read when isOverdue && hasQuorum:
+                RedirectToOwner(read);
+                break;
+            case RecordCall { Owner: { } owner } prepare when hasQuorum:
+                owner.Loader.OnQuorum(prepare);
+                break;
+        }
+    }
+
+    // Quorum reads need no owner. Without a new ballot, the writes that a failed owner has left behind could still be chosen
+    // after those reads, so the preferred member does not wait for a write to take over.
+    private void ReplaceFailedOwner()
+    {
+        if (!MustReplaceOwner)
+        {
+            _ownerFailedMs = null;
+            return;
+        }
+        _ownerFailedMs ??= Context.NowMs;
+        var isDue = Context.NowMs - _ownerFailedMs >= Context.Limits.TakeoverDelayMs;
+        if (isDue && ShouldHandleMaintenance(LogSlots.Keys[0], out var owner))
+            owner.BecomeOwner();
+    }
+
     private void OnResponse(int from, CrashVector crashVector, in ReplicaResponseItem item)
     {
         // Acknowledge the batch even if the response is a rejection or belongs to an abandoned call. Otherwise, the batch would
@@ -354,11 +404,14 @@ internal sealed class Proposer
                 return;
             case ReplicaStatus.RecordReturned when call is RecordCall { Owner: not null } && item.Stored.IsValueOmitted:
                 return; // Only a quorum read can use a record without its value.
+            case ReplicaStatus.RecordReturned when call is ExaminationCall examination:
+                examination.Owner!.Settler.OnExamined(examination, from, item.Stored.Record.Version);
+                return;
             case ReplicaStatus.RecordReturned when call is RecordCall readCall:
                 readCall.Add(from, crashVector, item);
                 Calls.OnRecordReceived(readCall, item.Stored.Record);
                 break;
-            case ReplicaStatus.Ok when call is not RecordCall:
+            case ReplicaStatus.Ok when call is AcceptCall or ConfirmCall:
                 call.Tally.Add(from, crashVector);
                 break;
             default:
@@ -397,11 +450,14 @@ internal sealed class Proposer
                 Context.DelayedAccepts.OnQuorum(accept.Tally.Responded);
                 accept.Owner!.OnAccepted(accept);
                 break;
+            case ConfirmCall { NeedsAllMembers: true } when call.Tally.Responded != Configuration.Votes.AllMembers:
+                Calls.HedgedReads.Hedge(call);
+                break;
             case ConfirmCall confirm:
                 Context.DeferredReplies.OnConfirmed(confirm);
                 break;
             case RecordCall { Owner: { } owner } prepare:
-                owner.Loader.OnPrepared(prepare);
+                owner.Loader.OnQuorum(prepare);
                 break;
             case RecordCall { ReadOperation.Request.Operation.Kind: OperationKind.Pull } pull:
                 OnPullRead(pull);

@@ -14,6 +14,7 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     private const int FailedAfterMs = 1000;
 
     private readonly BatchWindow[] _windows = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new BatchWindow(maxBatches))];
+    private readonly Dictionary<RequestId, int> _withdrawnAttempts = [];
 
     // The times of the first and the latest "cannot serve" reply since the cell last completed a request.
     private (long FirstMs, long LastMs)? _refusals;
@@ -88,6 +89,7 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     /// </summary>
     public Request[] TakeBatch(int member, long nowMs)
     {
+        RemoveWithdrawn();
         var requests = Outbox[member];
         if (!_windows[member].Poll(nowMs) || requests.Count == 0)
             return [];
@@ -99,6 +101,19 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
         Request[] taken = [.. requests];
         requests.Clear();
         return taken;
+    }
+
+    /// <summary>Prevents the queued attempts of a request from being sent. Later attempts are not affected.</summary>
+    public void Withdraw(PendingRequest pending) => _withdrawnAttempts[pending.Id] = pending.Attempt;
+
+    /// <summary>Removes the withdrawn attempts from the outbox. One pass serves all requests that have failed together.</summary>
+    public void RemoveWithdrawn()
+    {
+        if (_withdrawnAttempts.Count == 0)
+            return;
+        foreach (var requests in Outbox)
+            requests.RemoveAll(request => request.Attempt <= _withdrawnAttempts.GetValueOrDefault(request.Id));
+        _withdrawnAttempts.Clear();
     }
 
     /// <summary>

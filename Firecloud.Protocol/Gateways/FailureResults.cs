@@ -29,7 +29,7 @@ internal static class FailureResults
     public static OperationResult Create(PendingRequest pending, RefusalCode reason, string message) =>
         pending.MayHaveRun
             ? OperationResult.Unknown(
-                $"{message} An earlier attempt may have been applied or may still be applied. Read the key before retrying."
+                $"{message} An earlier attempt may have been applied or may still be applied. {HowToSettle}"
             )
             : OperationResult.Refused(reason, $"{message} Nothing was written, so it is safe to retry.");
 
@@ -41,6 +41,19 @@ internal static class FailureResults
             ? Create(pending, RefusalCode.PermissionDenied, reason)
             : OperationResult.Refused(RefusalCode.PermissionDenied, $"{reason} Nothing was written.");
 
+    private const string HowToSettle = "The next completed write of the key settles the outcome, even if it changes nothing.";
+
+    /// <summary>The reason for which the gateway stops the writes of a client that may have left.</summary>
+    public const string InterruptionReason = "No quorum: the command was stopped, because the node was cut off while it waited.";
+
+    /// <summary>The result of a command that was stopped before it took effect, because its client may have left.</summary>
+    public static OperationResult Interrupted { get; } =
+        OperationResult.Refused(RefusalCode.NoQuorum, $"{InterruptionReason} Nothing was written, so it is safe to retry.");
+
+    /// <summary>The result of a write whose last attempt was a fence.</summary>
+    public static OperationResult Fenced { get; } =
+        OperationResult.Unknown($"{InterruptionReason} An earlier attempt may have been applied. {HowToSettle}");
+
     public static OperationResult AlreadyInProgress() =>
         OperationResult.Unknown(
             "A request with the same ID is already in progress on this node. The result of that request determines the outcome."
@@ -49,7 +62,7 @@ internal static class FailureResults
     public static OperationResult DedupEntryEvicted() =>
         OperationResult.Unknown(
             "The outcome is unknown, because an earlier attempt may have been applied and later writes to the key have evicted its deduplication entry. "
-                + "Read the key before retrying."
+                + HowToSettle
         );
 
     public static OperationResult NoQuorum(PendingRequest pending, CellRouter router, int from, int votes, int requiredVotes)

@@ -296,6 +296,8 @@ internal sealed class Gateway
         {
             if (pending.DeadlineMs <= nowMs)
                 Abandon(pending, RefusalCode.TimedOut, FailureResults.DescribeTimeout(pending, Router));
+            else if (MustStop(pending))
+                Stop(pending, isInFlight: pending.Target >= 0);
             else if (pending is { HasAwaitedEviction: true, Target: < 0 })
                 (cacheWrites ??= []).Add(pending);
             else if (pending.RetryAtMs > nowMs)
@@ -310,6 +312,41 @@ internal sealed class Gateway
         }
         if (cacheWrites is not null)
             ResendCacheWrites(cacheWrites);
+    }
+
+    /// <summary>Stops the pending writes of the clients that may have left during an interruption that has just ended.</summary>
+    public void OnInterruptionEnded()
+    {
+        foreach (var pending in _pending.Values.ToArray())
+        {
+            if (IsPending(pending) && MustStop(pending))
+                Stop(pending, isInFlight: pending.Target >= 0);
+        }
+    }
+
+    private bool MustStop(PendingRequest pending)
+    {
+        if (pending is not { Flow.Client: { } client, IsFenced: false, Operation: { IsRead: false, IsFence: false } })
+            return false;
+        var waitedMs = _nowMs - (pending.DeadlineMs - pending.TimeoutMs);
+        if (waitedMs >= Interruptions.ThresholdMs)
+            client.OnDelayed();
+        return client.MayHaveLeft();
+    }
+
+    // Refuses a write that cannot have executed, and otherwise makes its next attempt a fence.
+    private void Stop(PendingRequest pending, bool isInFlight)
+    {
+        pending.Route.Withdraw(pending);
+        var mayExecute = isInFlight && !_rules.AtMostOnce.CannotExecute(pending.Attempt, pending.FirstAttemptBallot);
+        if (!pending.MayHaveRun && !mayExecute)
+        {
+            Finish(pending, FailureResults.Unavailable(pending, FailureResults.InterruptionReason));
+            return;
+        }
+        pending.IsFenced = true;
+        pending.MayBeReordered = true;
+        StartNextAttempt(pending, excludedMembers: []);
     }
 
     // Retries waiting cache writes in deadline order, and skips their remaining backoff once eviction has freed space. Otherwise,
@@ -349,6 +386,7 @@ internal sealed class Gateway
         }
         if (_pending.TryAdd(pending.Id, pending))
         {
+            pending.Route.RemoveWithdrawn(); // A repeated request has the ID and the attempt numbers of the earlier one.
             Send(pending);
             return;
         }
@@ -380,6 +418,12 @@ internal sealed class Gateway
 
     private void OnDone(PendingRequest pending, Reply reply)
     {
+        // The reply may describe a general fence, which also executes if the write's deduplication entry has been evicted.
+        if (pending.IsFenced && pending.Operation.ToFence().IsFence)
+        {
+            Finish(pending, FailureResults.Fenced);
+            return;
+        }
         // The failure of a conditional write is final only if the shard owner stored it or the request was never retried.
         // Otherwise, another attempt may still succeed, so ignore this reply. As an exception, a lock conflict is final if the
         // reply belongs to the latest attempt.
@@ -388,6 +432,11 @@ internal sealed class Gateway
         var isFailedWrite = isConditionFailed && !pending.Operation.IsRead;
         if (isFailedWrite && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
             return;
+        if (isFailedWrite && pending.IsFenced)
+        {
+            Finish(pending, FailureResults.Interrupted);
+            return;
+        }
         if (reply.DelayMs == 0 || pending.DeadlineMs - _nowMs < DelayedResults.MinRemainingMs)
         {
             Finish(pending, reply.ToResult());
@@ -418,6 +467,11 @@ internal sealed class Gateway
     {
         var route = pending.Route;
         var isClient = _home.Self < 0;
+        if (MustStop(pending))
+        {
+            Stop(pending, isInFlight: false);
+            return;
+        }
         if (to < 0)
         {
             OnNoCoordinatorAvailable(pending);
@@ -449,7 +503,7 @@ internal sealed class Gateway
                 new Request(
                     pending.Id,
                     pending.Key,
-                    pending.Operation,
+                    pending.IsFenced ? pending.Operation.ToFence() : pending.Operation,
                     pending.Attempt,
                     pending.FirstAttemptBallot,
                     pending.Floor,
@@ -553,6 +607,8 @@ internal sealed class Gateway
     private void Abandon(PendingRequest pending, RefusalCode reason, string message)
     {
         pending.MayHaveRun |= pending.Target >= 0 && !pending.Operation.IsRead;
+        if (!pending.Operation.IsRead)
+            pending.Route.Withdraw(pending);
         Finish(pending, FailureResults.Create(pending, reason, message));
     }
 

@@ -32,6 +32,9 @@ internal sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int B
     /// <summary>Gets the sizes of the large values in the local store, or null if this process has no store.</summary>
     public LargeValueSizes? LargeValues { get; init; }
 
+    /// <summary>Gets the detector that the coordinator shares with the node's servers, or null if there are none.</summary>
+    public Interruptions? Interruptions { get; init; }
+
     /// <summary>Gets the pacer that all queues of a node share, or null if large requests are not paced.</summary>
     public LargeRequestPacer? Pacer { get; init; }
 

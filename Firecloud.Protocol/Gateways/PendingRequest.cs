@@ -153,6 +153,11 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// </summary>
     internal bool MayHaveRun { get; set; }
 
+    /// <summary>
+    /// Gets or sets a value indicating whether the remaining attempts are fences, because the client may have left.
+    /// </summary>
+    internal bool IsFenced { get; set; }
+
     internal long DeadlineMs { get; set; }
 
     /// <summary>

@@ -104,8 +104,9 @@ internal enum ReplyStatus : byte
     Done = 1,
 
     /// <summary>
-    /// The request was not executed, because the ballot in its first attempt differs from the coordinator's ballot. The reply
-    /// contains the coordinator's ballot, with which the sender resends the request.
+    /// The request was not executed, because the ballot in its first attempt differs from the coordinator's ballot, or because
+    /// it is a write that has waited for a takeover. The reply contains the coordinator's ballot, with which the sender resends
+    /// the request.
     /// </summary>
     BallotMismatch = 2,
 

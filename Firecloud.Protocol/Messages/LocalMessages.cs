@@ -18,3 +18,12 @@ internal sealed class Tick
 /// <summary>Notifies the local coordinator that its replica has started to vote, and reports the replica's promises.</summary>
 /// <param name="ByShard">The promised ballot of each shard.</param>
 internal sealed record PromisedBallots(IReadOnlyList<Ballot> ByShard);
+
+/// <summary>Asks the local replica to respond when its records have been equal to those of every other member.</summary>
+/// <param name="Epoch">The epoch of the owner. A replica in another epoch ignores the request.</param>
+/// <param name="Id">The ID that the response repeats.</param>
+internal sealed record AgreementRequest(uint Epoch, ulong Id);
+
+/// <summary>Notifies the local coordinator that the replicas have agreed since its <see cref="AgreementRequest"/>.</summary>
+/// <param name="Id">The ID of the request.</param>
+internal sealed record AgreementResponse(ulong Id);

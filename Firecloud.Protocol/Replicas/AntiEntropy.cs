@@ -10,8 +10,8 @@
 // repair pass, which streams all records in key order. That is about 30 times cheaper per record than reading by Merkle tree
 // leaf.
 //
-// A record that is not known to be decided does not count towards a quorum. If its key is missing and it is not above the purge
-// watermark, it is rejected and reported to the shard owner, because copying it could restore a deleted value.
+// A record that is not known to be decided does not count towards a quorum. It is rejected and reported to the shard owner if
+// copying it could restore a deleted value or complete an interrupted write of an earlier owner.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -63,6 +63,10 @@ internal sealed class AntiEntropy(
     // After a repair pass that copied few records, the next pass is delayed by this multiple of the pass's duration.
     private const int PassBackoffFactor = 4;
 
+    // The time for which comparisons follow each other quickly while the local owner waits for an agreement. Under load, one
+    // comparison covers only MaxShards shards.
+    private const long AgreementHurryMs = 60_000;
+
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly LeafHistory _history = new(store, configuration.Shards);
     private readonly int[] _differingShards = new int[configuration.Members.Count];
@@ -74,6 +78,7 @@ internal sealed class AntiEntropy(
     private long _nowMs;
     private long _nextComparisonMs;
     private LeafSample? _sample;
+    private LeafAgreement? _agreement;
     private bool _hasFetched;
     private long _responseDueMs = long.MaxValue;
     private long _recheckDueMs = long.MaxValue;
@@ -104,12 +109,18 @@ internal sealed class AntiEntropy(
     /// </summary>
     public Action<Key, Record, RecordMetadata>? OnCopied { get; init; }
 
+    /// <summary>Gets the callback that receives the response to an <see cref="AgreementRequest"/>.</summary>
+    public Action<AgreementResponse>? OnAgreed { get; init; }
+
+    /// <summary>Gets a value indicating whether comparisons follow each other quickly, to reach an agreement.</summary>
+    public bool IsHurrying => _nowMs < _agreement?.HurriesUntilMs;
+
     /// <summary>Gets the messages to send to the other members' replicas.</summary>
     public List<(int Member, object Message)> Outbox { get; } = [];
 
     /// <summary>
-    /// Gets the keys that were not copied because the remote record may predate a deletion whose tombstone was purged here. The
-    /// <see cref="RefreshScanner"/> reports them to their shard owners. ValueBytes is 0 if the value's size is unknown.
+    /// Gets the keys that were not copied, because the remote record may predate a purged deletion or be an interrupted write.
+    /// The <see cref="RefreshScanner"/> reports them to their shard owners. ValueBytes is 0 if the value's size is unknown.
     /// </summary>
     public Queue<(Key Key, long ValueBytes)> TooOldKeys { get; } = [];
 
@@ -198,12 +209,13 @@ internal sealed class AntiEntropy(
 
     private void ContinuePass()
     {
-        foreach (var ((key, record, isDecided), stored) in Pass!.Next())
+        foreach (var ((key, record, isDecided), stored, mayAccept) in Pass!.Next())
         {
             var local = RecordMetadata.From(key, stored);
-            if (isDecided || CanStoreUnaccepted(local, record.Version, key))
-                Store(key, local, new StoredRecord(record, IsUnaccepted: !isDecided));
-            else if (!record.IsTombstone)
+            var mayCopy = CanStoreUnaccepted(local, record.Version, key) && (isDecided || !MayBeInterrupted(key, record));
+            if (mayAccept || mayCopy)
+                Store(key, local, new StoredRecord(record, IsUnaccepted: !mayAccept));
+            else if (local.Exists || !record.IsTombstone)
             {
                 TooOldKeys.Enqueue((key, record.SizeInBytes));
                 DecrementMissingRecords();
@@ -217,6 +229,17 @@ internal sealed class AntiEntropy(
         Pass = null;
         FinishComparison(limits.PauseMs); // The repair pass has made the sample obsolete.
         _nextComparisonMs = 0;
+    }
+
+    /// <summary>Starts to track the leaves that are equal at all members. This replaces an earlier request.</summary>
+    public void OnRequest(AgreementRequest request)
+    {
+        _agreement = new LeafAgreement(configuration, self)
+        {
+            RequestId = request.Id,
+            HurriesUntilMs = _nowMs + AgreementHurryMs,
+        };
+        FinishComparison(limits.PauseMs); // Its hashes may predate the members' promises.
     }
 
     // ---- Handling requests from other replicas ----
@@ -262,6 +285,12 @@ internal sealed class AntiEntropy(
             return;
         _history.Stop();
         _differingShards[response.From] = response.DifferingShardCount;
+        _agreement?.Add(response, _history);
+        if (_agreement is { IsComplete: true })
+        {
+            OnAgreed?.Invoke(new AgreementResponse(_agreement.RequestId));
+            _agreement = null;
+        }
         var leaves = FindDifferingLeaves(response);
         // Shuffle the leaves, because the next response may cover only the first ones, and those must be an unbiased sample.
         random.Shuffle(leaves);
@@ -290,8 +319,7 @@ internal sealed class AntiEntropy(
         if (_sample is null || !TryAccept(response.From, response.Nonce))
             return;
         foreach (var entry in response.Records)
-            StoreUnaccepted(entry.Key, entry.Stored.Record);
-        _hasFetched |= response.Records.Count > 0;
+            OnFetched(_sample, entry.Key, entry.Stored.Record);
         // The response omits the keys that no longer exist, and those that did not fit within its size limit.
         var toFetch = _sample.ToFetch;
         var lastIndex = response.Records is [.., var last] ? toFetch.FindIndex(version => version.Key == last.Key) : -1;
@@ -299,7 +327,20 @@ internal sealed class AntiEntropy(
         if (toFetch.Count > 0)
             RequestRecords(toFetch);
         else
-            FinishComparison(_hasFetched ? limits.BusyPauseMs : limits.PauseMs);
+            ReportAndFinish(_sample);
+    }
+
+    private void OnFetched(LeafSample sample, Key key, Record record)
+    {
+        if (!MayBeInterrupted(key, record))
+        {
+            StoreUnaccepted(key, record);
+            _hasFetched = true;
+            return;
+        }
+        var local = store.GetMetadata(key.Shard(configuration.Shards), key);
+        if (local.Version < record.Version && (local.Exists || !record.IsTombstone))
+            sample.Undecided.Add((key, record.SizeInBytes));
     }
 
     /// <summary>
@@ -380,15 +421,22 @@ internal sealed class AntiEntropy(
             FinishComparison(limits.PauseMs);
             return;
         }
-        if (TooOldKeys.Count == 0) // A non-empty queue may already contain these keys.
-            sample.TooOld.ForEach(version => TooOldKeys.Enqueue((version.Key, 0)));
         if (sample.ToFetch.Count > 0)
-        {
             RequestRecords(sample.ToFetch);
-            return;
+        else
+            ReportAndFinish(sample);
+    }
+
+    private void ReportAndFinish(LeafSample sample)
+    {
+        if (TooOldKeys.Count == 0) // A non-empty queue may already contain these keys.
+        {
+            sample.TooOld.ForEach(version => TooOldKeys.Enqueue((version.Key, 0)));
+            sample.Undecided.ForEach(TooOldKeys.Enqueue);
         }
-        var hasMoreToReport = sample.TooOld.Count > 0 && missing > sample.TooOld.Count;
-        FinishComparison(hasMoreToReport && HasQuorum ? limits.BusyPauseMs : limits.PauseMs);
+        var reportedCount = sample.TooOld.Count + sample.Undecided.Count;
+        var hasMoreToReport = reportedCount > 0 && _missingRecords[_currentPeer] > reportedCount && HasQuorum;
+        FinishComparison(_hasFetched || hasMoreToReport ? limits.BusyPauseMs : limits.PauseMs);
     }
 
     private void RequestRecords(List<KeyVersion> versions)
@@ -441,6 +489,14 @@ internal sealed class AntiEntropy(
     private bool CanStoreUnaccepted(in RecordMetadata local, RecordVersion version, Key key) =>
         !_rules.Purging.IsTooOldToCopy(local.Version, version, store.GetPurgeWatermark(key.Shard(configuration.Shards)));
 
+    // Only an owner can decide whether such a record takes effect. A shard that this cell no longer serves has no owner.
+    private bool MayBeInterrupted(Key key, Record record)
+    {
+        var shard = key.Shard(configuration.Shards);
+        return !_rules.Settlement.MayCopyUndecided(record.Version, store.GetPromised(shard))
+            && configuration.Placement.Serves(key, shard);
+    }
+
     private void StartComparison(int member)
     {
         if (member < 0)
@@ -466,7 +522,7 @@ internal sealed class AntiEntropy(
         if (pauseMs == limits.BusyPauseMs)
             _previousPeer = (_currentPeer + configuration.Members.Count - 1) % configuration.Members.Count;
         var pauseFactor = Math.Clamp((_sample?.ReceivedVersions ?? 0) / VersionsPerPause, 1, MaxPauseFactor);
-        _nextComparisonMs = _nowMs + (long)pauseFactor * pauseMs;
+        _nextComparisonMs = _nowMs + (long)pauseFactor * (IsHurrying ? Math.Min(pauseMs, limits.BusyPauseMs) : pauseMs);
         _currentPeer = -1;
         _history.Stop();
         _sample = null;

@@ -12,7 +12,7 @@ namespace Firecloud.Protocol.Replicas;
 internal sealed class LeafHistory(IRecordStore store, int shards)
 {
     private readonly ulong[] _initialHashes = new ulong[LeafOrder.CountLeaves(shards)];
-    private readonly HashSet<ulong> _laterHashes = [];
+    private readonly HashSet<ulong> _laterHashes = []; // Each includes the index of its leaf, because empty leaves are equal.
     private bool _isRecording;
 
     /// <summary>Starts a new history, unless one is being recorded.</summary>
@@ -31,11 +31,15 @@ internal sealed class LeafHistory(IRecordStore store, int shards)
     /// <summary>Records the hash of a key's leaf after the key has been stored or purged.</summary>
     public void OnChanged(Key key)
     {
-        if (_isRecording)
-            _laterHashes.Add(store.GetLeafHash(key.Shard(shards), key.Leaf));
+        if (!_isRecording)
+            return;
+        var shard = key.Shard(shards);
+        _laterHashes.Add(store.GetLeafHash(shard, key.Leaf) ^ (uint)GetIndex(shard, key.Leaf));
     }
 
     /// <summary>Returns true if a leaf has had the given hash since the recording started.</summary>
     public bool Contains(int shard, int leaf, ulong hash) =>
-        hash == _initialHashes[shard * MerkleTree.LeafCount + leaf] || _laterHashes.Contains(hash);
+        hash == _initialHashes[GetIndex(shard, leaf)] || _laterHashes.Contains(hash ^ (uint)GetIndex(shard, leaf));
+
+    private static int GetIndex(int shard, int leaf) => (shard * MerkleTree.LeafCount) + leaf;
 }

@@ -37,6 +37,9 @@ internal sealed class LeafSample((int Shard, int Leaf)[] leaves, double differin
     /// <summary>Gets the remote versions that the replica lacks, but that are too old to copy.</summary>
     public List<KeyVersion> TooOld { get; } = [];
 
+    /// <summary>Gets the keys whose fetched records may be interrupted writes, with the sizes of those records.</summary>
+    public List<(Key Key, long ValueBytes)> Undecided { get; } = [];
+
     public int ReceivedVersions { get; private set; }
 
     public bool IsRecheck { get; private set; }

@@ -35,10 +35,10 @@ internal sealed class RepairPass(StreamJoin join, Rules rules)
     }
 
     /// <summary>
-    /// Returns the next records that the replica should store. IsDecided is set only if the replica may store the record as
+    /// Returns the next records that the replica should store. MayAccept is set only if the replica may store the record as
     /// accepted without checking the purge watermark.
     /// </summary>
-    public IEnumerable<(StreamedRecord Remote, StoredRecord Local)> Next()
+    public IEnumerable<(StreamedRecord Remote, StoredRecord Local, bool MayAccept)> Next()
     {
         var pairs = join.Next();
         Stream.MayLeadLocally = pairs.TrueForAll(pair => pair.Remote.Record.Version == pair.Local.Record.Version);
@@ -52,9 +52,9 @@ internal sealed class RepairPass(StreamJoin join, Rules rules)
             if (order < 0 || isAlreadyAccepted)
                 continue;
             var wasPurged = join.Round <= _lastRoundWithForgottenPurge || purged.Contains(remote.Key);
-            var isDecided = remote.IsDecided && !remote.Record.IsTombstone && rules.Purging.MayStoreDecided(wasPurged);
-            if (order > 0 || isDecided)
-                yield return (remote with { IsDecided = isDecided }, local);
+            var mayAccept = remote.IsDecided && !remote.Record.IsTombstone && rules.Purging.MayStoreDecided(wasPurged);
+            if (order > 0 || mayAccept)
+                yield return (remote, local, mayAccept);
         }
     }
 

@@ -307,6 +307,10 @@ internal sealed class Replica
                 if (CanVote)
                     _refreshScanner.OnResponse(m);
                 return true;
+            case AgreementRequest m:
+                if (m.Epoch == Epoch)
+                    _antiEntropy.OnRequest(m);
+                return true;
             case ChangesRequest m when m.From != self:
                 OnChangesRequest(m);
                 return true;
@@ -513,6 +517,7 @@ internal sealed class Replica
         _antiEntropy = new AntiEntropy(configuration, _self, _store, _limits.AntiEntropy, _random, _rules)
         {
             OnCopied = OnStored,
+            OnAgreed = response => SendToCoordinator(_self, response),
             StreamLimits = _limits.Stream,
         };
         Versions = new VersionServer(_store, _self, _limits.AntiEntropy.MessageSize, SendToReplica);

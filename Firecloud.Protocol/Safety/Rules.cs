@@ -28,6 +28,8 @@ internal sealed class Rules
 
     public AtMostOnceRules AtMostOnce { get; init; } = new();
 
+    public SettlementRules Settlement { get; init; } = new();
+
     public PurgingRules Purging { get; init; } = new();
 
     public ExpirationRules Expiration { get; init; } = new();

@@ -89,6 +89,19 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             .Where(command => command is { Publishes: true, Abort: null, IsDeferred: false, Result: null })
             .Where(command => _lastAttempt is null || _lastAttempt.Committer.GetResult(command.Part).Kind == ResultKind.Done);
 
+    /// <summary>Returns the pipelines whose commands write in the current transaction.</summary>
+    public List<Pipeline> GetWriters()
+    {
+        List<Pipeline> writers = [];
+        foreach (var (pipeline, command) in _batch)
+        {
+            var isListed = writers.Count > 0 && writers[^1] == pipeline;
+            if (command.HasWrites && !isListed)
+                writers.Add(pipeline);
+        }
+        return writers;
+    }
+
     /// <summary>Gets a value indicating whether the group has a script, whose evaluation can outlast the lock timeout.</summary>
     public bool NeedsRenewals { get; private set; }
 
@@ -222,13 +235,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             yield break;
         if (Workspace.NeedsLock)
             yield break;
-        if (!key.HasChanges && !key.Read.IsSpeculative)
-        {
-            _result = OperationResult.Applied;
-            yield break;
-        }
-        var operation = key.Changes.CommitOperation ?? TransactionStep.CreateCheck(key.Read.Chosen);
-        var commit = new Phase([(key.Key, operation)], timeoutMs) { Filter = Workspace.Filter };
+        var operation = key.Changes.CommitOperation
+            ?? TransactionStep.CreateCheck(key.Read.Chosen, key.MustSettle(context.Rules));
+        var commit = new Phase([(key.Key, operation)], timeoutMs) { Filter = Workspace.Filter, IsCommit = true };
         yield return commit;
         if (commit.Results[0] is { Kind: ResultKind.Done, Outcome: not Outcome.Applied })
             yield break;

@@ -41,7 +41,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         {
             { Outcome: ResultKind.Unknown } unknown => OperationResult.Unknown(
                 $"The commit was sent{DescribeCell(" to", unknown.Slot!.Key)}, but its outcome could not be read. Either all "
-                    + "writes of the transaction are applied or none is. Read the keys before retrying."
+                    + "writes of the transaction are applied or none is. The next completed write of one of its keys settles it."
             ) with
             {
                 UnknownWrite = unknown.UnknownCommit,
@@ -166,8 +166,10 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
     // Replaces the compare-and-set of the commit slot with a Commit operation, unless the commit is too large for the log.
     private bool TryProposeToLog(TransactionPart part, List<(Key, Operation)> writes)
     {
-        var reads = part.Keys.Where(key => !key.HasChanges).Select(key => (key.Key, key.Read.Chosen)).ToArray();
-        var commit = (part.Proposal! with { Reads = reads, KeepsLocks = KeepsLocks }).Encode();
+        var toSettle = part.Keys.FindAll(key => key.MustSettle(context.Rules));
+        var onlyRead = part.Keys.Where(key => !key.HasChanges && !key.MustSettle(context.Rules));
+        var reads = toSettle.Concat(onlyRead).Select(key => (key.Key, key.Read.Chosen)).ToArray();
+        var commit = (part.Proposal! with { Reads = reads, SettledReadCount = toSettle.Count, KeepsLocks = KeepsLocks }).Encode();
         writes[0] = (part.Slot!.Key, TransactionStep.CreateCommit(part.Slot.Version, commit) with { FreesSpace = _freesSpace });
         if (commit.Length > context.Limits.MaxLoggedBytes || reads.Length > CommitRecord.MaxReads)
             attempt.OnTooLargeForLog();
@@ -188,7 +190,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
 
     private IEnumerable<Phase> CommitLeader(TransactionPart leader, (Key, Operation) write, int maxMs)
     {
-        var commit = new Phase([write], Math.Min(attempt.RemainingMs, maxMs)) { IsUrgent = true };
+        var commit = new Phase([write], Math.Min(attempt.RemainingMs, maxMs)) { IsUrgent = true, IsCommit = true };
         yield return commit;
         if (commit.Results[0].Kind == ResultKind.Unknown)
         {

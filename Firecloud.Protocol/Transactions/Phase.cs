@@ -42,6 +42,9 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     /// <summary>Gets a value indicating whether the host may cancel the requests when the caller cancels.</summary>
     public bool IsCancellable { get; init; }
 
+    /// <summary>Gets a value indicating whether the phase decides that the writes of a transaction take effect.</summary>
+    public bool IsCommit { get; init; }
+
     /// <summary>Gets or sets the results, in the order of <see cref="Requests"/>.</summary>
     public OperationResult[] Results { get; set; } = [];
 

@@ -73,10 +73,12 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
             yield return Phase.Evaluation;
         } while (_state == State.Acquiring && transaction.TryContinue());
         ExtendLockTimeout(workMs: 0);
-        // Without writes, there is no commit that would validate the reads.
-        if (_state == State.Speculative && !Keys.Exists(key => key.HasChanges))
+        // A commit through the log validates the reads and settles the unchanged keys. Any other attempt needs checks for that.
+        var commitsThroughLog = Mode == CommitMode.Log && Keys.Exists(key => key.HasChanges);
+        if (_state is State.Speculative or State.Validated && !commitsThroughLog)
         {
-            foreach (var phase in Check([.. Keys]))
+            var keys = IsValidated ? Keys.FindAll(key => key.MustSettle(context.Rules)) : Keys;
+            foreach (var phase in Check([.. keys], isEvaluated: true))
                 yield return phase;
         }
         if (_state is State.Speculative or State.Validated)
@@ -358,12 +360,14 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
 
     // Verifies that no key has changed. This must follow the last lock or read, which is the serialization point. Locked keys are
     // checked too, because an unconditional write can overwrite a lock.
-    private IEnumerable<Phase> Check(TransactionKey[] all)
+    private IEnumerable<Phase> Check(TransactionKey[] all, bool isEvaluated = false)
     {
         for (var first = 0; first < all.Length && !HasFailed; first += MaxKeysPerPhase)
         {
             var keys = GetPhaseKeys(all, first);
-            var requests = Array.ConvertAll(keys, key => (key.Key, TransactionStep.CreateCheck(key.Read.Chosen)));
+            var requests = Array.ConvertAll(keys, key =>
+                (key.Key, TransactionStep.CreateCheck(key.Read.Chosen, isEvaluated && key.MustSettle(context.Rules)))
+            );
             var check = new Phase(requests, RemainingUntilCommitMs) { IsUrgent = true, IsCancellable = true };
             yield return check;
             OnChecked(keys, check);

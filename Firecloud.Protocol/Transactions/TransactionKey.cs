@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Transactions;
 
@@ -12,6 +13,9 @@ internal class TransactionKey(Key key, bool mayWrite)
     public Key Key => key;
 
     public bool MayWrite { get; internal set; } = mayWrite;
+
+    /// <summary>Gets or sets a value indicating whether a write has been evaluated on the key, even without effect.</summary>
+    public bool HasAttemptedWrite { get; set; }
 
     /// <summary>
     /// Gets or sets a value indicating whether the transaction needs the key's value, and not only its metadata.
@@ -67,6 +71,13 @@ internal class TransactionKey(Key key, bool mayWrite)
     {
         Invariant.That(MayWrite || operation.IsRead);
         return Changes.Run(operation, maxValueBytes, WallMs);
+    }
+
+    /// <summary>Returns true if the transaction's result is final only when the owner has settled the key.</summary>
+    internal bool MustSettle(Rules rules)
+    {
+        var hasReplicatedLock = MayBeLocked && !Read.IsSpeculative; // Storing the lock has settled the key.
+        return !hasReplicatedLock && rules.Settlement.MustSettle(MayWrite || HasAttemptedWrite, HasChanges);
     }
 
     /// <summary>Records the version of a write that was committed without a lock, which normally supplies the version.</summary>

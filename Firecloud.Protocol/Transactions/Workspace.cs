@@ -177,10 +177,11 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             _savepoint.Add((entry, entry.Changes.Save()));
         var wasWritable = entry.MayWrite;
         entry.MayWrite = true;
+        entry.HasAttemptedWrite = true;
         entry.LastWriter = CommandNumber;
         var before = entry.Changes.Current;
         var fetch = TryApply(entry, operation, mustBeShort, out result);
-        // An operation that changes nothing, such as the deletion of an absent key, counts as a read and needs no lock.
+        // An operation that changes nothing, such as the deletion of an absent key, needs no lock.
         entry.MayWrite = wasWritable || entry.HasChanges;
         if (entry.MayWrite && !wasWritable && entry.IsAcquired)
             _guesses.Add((entry, entry.Changes));

@@ -25,6 +25,7 @@ internal static class GatewayCodec
     private const byte ReturnsNew = 4; // Only in an update.
     private const byte IsBulk = 4; // Only in a put, a delete or an update that creates a key.
     private const byte IsSpeculative = 4; // Only in a Lock or Peek.
+    private const byte SettlesKey = 4; // Only in a Check.
     private const byte ExpiresFromNow = 8;
     private const byte IsLease = 16;
     private const byte RequiresString = 32;
@@ -200,6 +201,7 @@ internal static class GatewayCodec
                 | (operation.Update is { ReturnsNew: true } ? ReturnsNew : 0)
                 | (operation.IsBulk ? IsBulk : 0)
                 | (operation.Step is { IsSpeculative: true } ? IsSpeculative : 0)
+                | (operation.SettlesKey ? SettlesKey : 0)
                 | (operation.ExpiresFromNow ? ExpiresFromNow : 0)
                 | (operation.IsLease ? IsLease : 0)
                 | (operation.Update is { RequiresString: true } ? RequiresString : 0)
@@ -326,6 +328,7 @@ internal static class GatewayCodec
                     SnapshotKeys = SnapshotReadCodec.DecodeKeys(key, value),
                 }
             : kind == OperationKind.Pull ? Operation.Pull(reader.ReadEpoch())
+            : kind == OperationKind.Check ? TransactionCodec.ReadCheck(ref reader, (flags & SettlesKey) != 0)
             : kind is >= OperationKind.Lock and <= OperationKind.Finish
                 ? TransactionCodec.Read(ref reader, kind, (flags & IsSpeculative) != 0, value, out validationError)
             : ReadOperation(ref reader, kind, flags, value, out validationError);

@@ -36,7 +36,6 @@ internal static class TransactionCodec
     {
         var operation = kind switch
         {
-            OperationKind.Check => TransactionStep.CreateCheck(reader.TryReadVersion(out var version) ? version : default),
             OperationKind.Finish => ReadFinish(ref reader, value),
             OperationKind.Peek => TransactionStep.CreatePeek(reader.ReadSigned(), isSpeculative),
             _ => TransactionStep.CreateLock(
@@ -48,6 +47,9 @@ internal static class TransactionCodec
         validationError = operation.ValidationError;
         return operation;
     }
+
+    public static Operation ReadCheck(ref ByteReader reader, bool settlesKey) =>
+        TransactionStep.CreateCheck(reader.TryReadVersion(out var version) ? version : default, settlesKey);
 
     private static Operation ReadFinish(ref ByteReader reader, byte[]? value)
     {

@@ -91,13 +91,17 @@ internal sealed class Kv739Server : IAsyncDisposable
         // Drop the PUT while the audit log has a backlog. The client retries, so this acts as backpressure.
         if (request.IsPut && _audit.Includes(isAdmin: false) && _audit.Output.HasAuditBacklog)
             return;
+        // A client that still waits sends the PUT again.
+        var sender = new Sender(reply.From, _node);
+        if (request.IsPut && sender.MayHaveLeft())
+            return;
         // A duplicate of an in-flight request can be dropped, because the response to the original goes to the same address.
         if (_inFlight.Count >= MaxInFlight || !_inFlight.TryAdd((reply.From, request.Id), true))
             return;
-        _ = ProcessRequestAsync(request, reply);
+        _ = ProcessRequestAsync(request, sender, reply);
     }
 
-    private async Task ProcessRequestAsync(Kv739Request request, IDatagramReply reply)
+    private async Task ProcessRequestAsync(Kv739Request request, Sender sender, IDatagramReply reply)
     {
         var start = Stopwatch.GetTimestamp();
         try
@@ -110,8 +114,8 @@ internal sealed class Kv739Server : IAsyncDisposable
                 : "Clients of the kv739 protocol do not have permission to perform this operation on this key.";
             var result =
                 error is not null ? OperationResult.Refused(RefusalCode.BadRequest, error)
-                : request.IsPut ? await PutAsync(request, reply.From)
-                : await RunAsync(new PendingCall(new Key(request.Key), Operation.Get, TimeoutMs), reply.From);
+                : request.IsPut ? await PutAsync(request, sender)
+                : await RunAsync(new PendingCall(new Key(request.Key), Operation.Get, TimeoutMs), sender);
             if (isAllowed ? request.IsPut && _audit.Includes(isAdmin: false) : _audit.Kind != AuditKind.Off)
                 Audit(request, reply.From, result);
             var command = request.IsPut ? "kv739.put" : "kv739.get";
@@ -123,6 +127,8 @@ internal sealed class Kv739Server : IAsyncDisposable
                 Stopwatch.GetElapsedTime(start)
             );
             _node.Load.Record(served with { IsFailure = result.Kind != ResultKind.Done });
+            if (request.IsPut && result.Kind != ResultKind.Done && sender.MayPredatePause)
+                return;
             var hasResult =
                 result is { Kind: ResultKind.Done, ValueKnown: true, ValueKind: ValueKind.String }
                 && Kv739Request.CanEncodeValue(result.Value);
@@ -150,7 +156,7 @@ internal sealed class Kv739Server : IAsyncDisposable
 
     // A PUT takes several internal requests, because its ID is stored for deduplication first. The request metrics count them as
     // one put, and ignore duplicate PUTs.
-    private async Task<OperationResult> PutAsync(Kv739Request request, IPEndPoint client)
+    private async Task<OperationResult> PutAsync(Kv739Request request, Sender client)
     {
         var start = Stopwatch.GetTimestamp();
         var (result, isCopy) = await ClaimAndPutAsync(request, client);
@@ -159,7 +165,7 @@ internal sealed class Kv739Server : IAsyncDisposable
         return result;
     }
 
-    private async Task<(OperationResult Result, bool IsCopy)> ClaimAndPutAsync(Kv739Request request, IPEndPoint client)
+    private async Task<(OperationResult Result, bool IsCopy)> ClaimAndPutAsync(Kv739Request request, Sender client)
     {
         if (_claims.Count >= MaxClaims)
         {
@@ -167,7 +173,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             return (OperationResult.Refused(RefusalCode.Busy, $"{message} Retry later."), false);
         }
         var key = new Key(request.Key);
-        var claim = ReservedKeys.CreateInHashSlot(key.HashSlot, Encoding.ASCII.GetBytes($"kv739 {client} {request.Id}"));
+        var claim = ReservedKeys.CreateInHashSlot(key.HashSlot, Encoding.ASCII.GetBytes($"kv739 {client.EndPoint} {request.Id}"));
         // Deduplication needs a lower bound for the PUT's version, so read the current version from the key's owner. The locally
         // known bound is too low if the shard has had no owner since a restart, which would make the PUT's outcome unknown.
         var peek = new PendingCall(key, TransactionStep.CreatePeek(TransactionStep.AlwaysWaits), TimeoutMs) { IsInternal = true };
@@ -192,15 +198,15 @@ internal sealed class Kv739Server : IAsyncDisposable
             const string Message = "The PUT may already have been applied, because its request ID was used before.";
             return (OperationResult.Unknown(Message), true);
         }
-        var id = new RequestId(XxHash3.HashToUInt64(Encoding.ASCII.GetBytes($"kv739 {client}")), request.Id);
+        var id = new RequestId(XxHash3.HashToUInt64(Encoding.ASCII.GetBytes($"kv739 {client.EndPoint}")), request.Id);
         var put = Operation.Put(request.Value, returnsOld: true);
         var write = new PendingCall(key, put, TimeoutMs) { RetryOf = (id, floor), IsInternal = true };
         return (await RunAsync(write, client), isCopy);
     }
 
-    private Task<OperationResult> RunAsync(PendingCall call, IPEndPoint client)
+    private Task<OperationResult> RunAsync(PendingCall call, Sender client)
     {
-        call.Flow = new Flow(client.Address.ToString());
+        call.Flow = new Flow(client.EndPoint.Address.ToString()) { Client = client };
         _node.Submit(call);
         return call.Task;
     }
@@ -209,5 +215,20 @@ internal sealed class Kv739Server : IAsyncDisposable
     {
         while (_claims.TryPeek(out var oldest) && oldest <= _time.MonotonicMs() - ClaimLifetimeMs)
             _claims.TryDequeue(out _);
+    }
+
+    // The sender of one datagram. It has no connection, so only a later copy of the datagram shows that it still waits.
+    private sealed class Sender(IPEndPoint endPoint, FirecloudNode node) : IRemoteClient
+    {
+        // The time that the node may need after a pause to read the datagrams that have waited in its socket.
+        private const int BacklogMs = 500;
+
+        private readonly long _receivedMs = node.Time.MonotonicMs();
+
+        public IPEndPoint EndPoint => endPoint;
+
+        public bool MayPredatePause => _receivedMs <= node.Interruptions.GetPause(node.Time.MonotonicMs())?.EndMs + BacklogMs;
+
+        public bool MayHaveLeft() => MayPredatePause || node.Interruptions.HasWaitedThroughOutage(_receivedMs);
     }
 }

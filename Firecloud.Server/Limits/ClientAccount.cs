@@ -25,7 +25,8 @@ namespace Firecloud.Server.Limits;
 /// <param name="budget">The resources that all clients share.</param>
 /// <param name="address">The client address, as normalized by <see cref="ConnectionLimiter.NormalizeAddress"/>.</param>
 /// <param name="principal">The name to which work is charged unless <see cref="ChangeUser"/> has set a user.</param>
-internal sealed class ClientAccount(ClientBudget budget, IPAddress address, string principal)
+/// <param name="client">The <see cref="Flow.Client"/> of the account's flow.</param>
+internal sealed class ClientAccount(ClientBudget budget, IPAddress address, string principal, IRemoteClient? client = null)
 {
     // The penalty for rejected input. It is several times the real cost, so that such input can use only a fraction of a core.
     private const int NanosecondsPerRejectedByte = 8;
@@ -61,7 +62,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     public string? User { get; private set; }
 
     /// <summary>Gets the identity under which fair queues schedule the client's work.</summary>
-    public Flow Flow { get; private set; } = new(principal);
+    public Flow Flow { get; private set; } = new(principal) { Client = client };
 
     /// <summary>
     /// Gets a token that is canceled when the client is aborted or evicted. The end of a Redis client's input does not cancel the
@@ -196,7 +197,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     {
         LeaveDebt();
         User = user;
-        Flow = new Flow(user ?? _anonymousName);
+        Flow = new Flow(user ?? _anonymousName) { Client = client };
         _debt = user is null ? TimeSpan.Zero : budget.TakeDebt(user);
     }
 

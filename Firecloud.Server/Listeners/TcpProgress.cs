@@ -17,6 +17,7 @@ internal static class TcpProgress
     private const int StateOffset = 0;
     private const int EstablishedState = 1;
     private const int UnackedOffset = 24;
+    private const int LastDataReceivedOffset = 52;
     private const int BytesAckedOffset = 120;
     private const int NotSentBytesOffset = 144;
 
@@ -32,6 +33,11 @@ internal static class TcpProgress
 
     /// <summary>Returns true if the peer has closed its sending side or reset the connection. Only Linux reports this.</summary>
     public static bool HasPeerClosed(Socket? socket) => ReadInfo<byte>(socket, StateOffset) > EstablishedState;
+
+    /// <summary>
+    /// Returns the time since the kernel last received data from the peer, in milliseconds, or 0 if the time is unavailable.
+    /// </summary>
+    public static long GetInputAgeMs(Socket? socket) => ReadInfo<uint>(socket, LastDataReceivedOffset);
 
     /// <summary>Makes Linux hold back partial segments, or send them. This method has no effect on other systems.</summary>
     public static void SetCork(Socket? socket, bool isCorked)

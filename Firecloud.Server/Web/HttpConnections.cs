@@ -17,6 +17,9 @@ internal sealed class HttpConnection(ConnectionContext context)
 {
     public ConnectionContext Context => context;
 
+    /// <summary>Gets the client's presence, or null on a server that accepts no writes.</summary>
+    public ClientPresence? Presence { get; init; }
+
     public IPAddress Address { get; } = ConnectionLimiter.NormalizeAddress((context.RemoteEndPoint as IPEndPoint)?.Address);
 
     /// <summary>Gets or sets the user of the latest authorized request, or null if no request has been authorized.</summary>
@@ -55,6 +58,9 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
     private readonly List<HttpConnection> _connections = [];
     private long _clock;
 
+    /// <summary>Gets the function that creates the <see cref="HttpConnection.Presence"/> of a new connection, or null.</summary>
+    public Func<ConnectionContext, ClientPresence>? CreatePresence { get; init; }
+
     public int Count
     {
         get
@@ -80,7 +86,7 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
         MappedAddresses.Unmap(context);
         var socket = context.Features.Get<IConnectionSocketFeature>()?.Socket;
         TcpProgress.EnableKeepAlive(socket, peerTimeoutMs / 2);
-        var connection = new HttpConnection(context);
+        var connection = new HttpConnection(context) { Presence = CreatePresence?.Invoke(context) };
         context.Features.Set(connection);
         Add(connection)?.Context.Abort();
         try
@@ -124,9 +130,10 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
     /// <exception cref="FirecloudRefusedException">The connection was evicted, or its user has too many writes.</exception>
     public void BeginWrite(HttpConnection connection)
     {
+        var hasLeft = connection.Presence?.HasLeft() == true;
         lock (_lock)
         {
-            if (!_connections.Contains(connection))
+            if (hasLeft || !_connections.Contains(connection))
                 throw new FirecloudRefusedException(RefusalReason.Busy, "The connection was closed. Nothing was written.");
             var writes = _connections.Count(c => c.IsWriting && c.UserName == connection.UserName);
             var freeSlots = Math.Max(0, capacity - _newcomerSlots - _connections.Count(c => c.IsWriting));

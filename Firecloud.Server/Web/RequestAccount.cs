@@ -41,7 +41,11 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
     {
         var user = WebAccess.GetUser(context);
         var connection = context.Features.GetRequiredFeature<HttpConnection>();
-        var client = new ClientAccount(budget, connection.Address, user.Name) { Terminated = context.RequestAborted };
+        connection.Presence?.OnReceived();
+        var client = new ClientAccount(budget, connection.Address, user.Name, connection.Presence)
+        {
+            Terminated = context.RequestAborted,
+        };
         client.Flow.Backpressure = connection.Backpressure;
         budget.Work.OnRequest(client.Flow);
         var account = new RequestAccount(client, connections, connection);

@@ -12,6 +12,7 @@ using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Server.Access;
 using Firecloud.Server.Limits;
+using Firecloud.Server.Listeners;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
@@ -40,7 +41,10 @@ internal sealed class WebServer : IAsyncDisposable
         _statusPoller = new ClusterStatusPoller(node, store.Nodes, store.Time);
         _metrics = new NodeMetrics(node, system.Time());
         _tls = tls;
-        Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs);
+        Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs)
+        {
+            CreatePresence = connection => new ClientPresence(connection, node.Interruptions, node.Time),
+        };
         Memory = RequestAccount.CreateMemory(node.Settings.HttpMemoryBytes, system.Time());
         var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
         Work = new FairWorkQueue(node.Contention, system.Time());

@@ -122,6 +122,6 @@ internal sealed class GatewayHarness
     {
         var result = GetResult(call);
         Assert.Equal(ResultKind.Unknown, result.Kind);
-        Assert.Contains("Read the key before retrying", result.Message, StringComparison.Ordinal);
+        Assert.Contains("The next completed write of the key settles the outcome", result.Message, StringComparison.Ordinal);
     }
 }

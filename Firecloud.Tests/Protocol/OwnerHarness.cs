@@ -82,6 +82,7 @@ internal class OwnerHarness
     public static readonly ProposerLimits Limits = ProductionLimits with { BlindWriteDelayMs = 0, TombstonePurgeDelayMs = 0 };
 
     private readonly List<ReplicaItem>[] _pendingItems;
+    private readonly Dictionary<RequestId, Request> _submitted = [];
 
     public OwnerHarness(
         ReplicaSet? replicas = null,
@@ -102,6 +103,9 @@ internal class OwnerHarness
 
     /// <summary>Gets all replies that the proposer has sent, oldest first.</summary>
     public List<Reply> Replies { get; } = [];
+
+    /// <summary>Gets a value indicating whether the writes that have waited for a takeover are resent.</summary>
+    public bool ResendsWrites { get; init; } = true;
 
     /// <summary>Gets the ballot that <see cref="BecomeOwner"/> acquired.</summary>
     public Ballot Ballot { get; private set; }
@@ -148,7 +152,11 @@ internal class OwnerHarness
     public IReadOnlyList<ReplicaItem> Submit(params Request[] requests)
     {
         foreach (var request in requests)
+        {
+            if (!Proposer.GetOwner(0).IsOpen || request.Attempt > 1)
+                _submitted[request.Id] = request;
             Proposer.Submit(request, LocalOrigin.Instance);
+        }
         return Flush();
     }
 
@@ -156,6 +164,7 @@ internal class OwnerHarness
     {
         CompleteHandOvers();
         Proposer.Context.Log.Advance();
+        ResendAfterTakeover();
         Proposer.Flush();
         var outbox = Proposer.Outbox;
         ReplicaItem[] writes = [.. outbox.ToAll];
@@ -232,6 +241,21 @@ internal class OwnerHarness
         Submit(number, operation);
         DeliverAll();
         return ReplyTo(number)!;
+    }
+
+    // Resends the writes that have waited for a takeover, as their gateway would.
+    private void ResendAfterTakeover()
+    {
+        var replies = Proposer.Outbox.Replies;
+        foreach (var entry in replies.FindAll(each => each.Reply.Status == ReplyStatus.BallotMismatch))
+        {
+            var request = _submitted.GetValueOrDefault(entry.Reply.Id);
+            var hasWaited = request is { Attempt: > 1 } || request?.FirstAttemptBallot == entry.Reply.Ballot;
+            if (!hasWaited || !ResendsWrites)
+                continue;
+            replies.Remove(entry);
+            Proposer.Submit(request!, LocalOrigin.Instance);
+        }
     }
 
     // Grants every claim without informing the previous owner, which therefore continues as if the claim had timed out.

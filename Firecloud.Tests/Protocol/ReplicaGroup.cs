@@ -53,6 +53,12 @@ internal sealed class ReplicaGroup
     /// <summary>Gets the pages of records that were sent to member 3.</summary>
     public List<RangePage> Pages { get; } = [];
 
+    /// <summary>Gets the keys that member 3 has asked their owner to write again.</summary>
+    public List<Key> Reported { get; } = [];
+
+    /// <summary>Gets the agreements that member 3 has reported to its coordinator.</summary>
+    public List<AgreementResponse> Agreements { get; } = [];
+
     /// <summary>Gets the number of records that all members have read by key, if reads are counted.</summary>
     public int Lookups => _counters.Sum(counter => counter.Lookups);
 
@@ -169,6 +175,8 @@ internal sealed class ReplicaGroup
         }
         if (SlowExchangeMs > 0)
             sent.Reverse();
+        Reported.AddRange(sent.Select(m => m.Message).OfType<RefreshRequest>().SelectMany(request => request.TooOld));
+        Agreements.AddRange(sent.Select(m => m.Message).OfType<AgreementResponse>());
         var codec = new Codec(4, _configuration.Shards);
         foreach (var (_, member, message) in sent.Where(m => m.To == ReplicaReceiver.Replica && !Unresponsive.Contains(m.Member)))
             CountReads(() => Deliver(_replicas[member], codec.Decode(codec.Encode(message))));

@@ -204,8 +204,8 @@ internal sealed class VirtualTimeCluster
                 Send(from, to, () => Nodes[to].TryHandle(message.Body, new ReplyTarget(from), Member));
             else if (message.Body is ReplicaRequest request)
                 SendToReplica(from, to, message.DeltaRecipients.Contains(to) ? request.ToDeltas() ?? request : request);
-            else
-                Send(from, to, () => _scanners[to].OnResponse((RefreshResponse)message.Body));
+            else if (message.Body is RefreshResponse response)
+                Send(from, to, () => _scanners[to].OnResponse(response));
         }
     }
 

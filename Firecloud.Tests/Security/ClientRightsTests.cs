@@ -183,6 +183,8 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         foreach (var step in steps)
             await AssertDeniedAsync(() => App.CallAsync("private", step, r => r, default), "prefixes of user app");
         await AssertDeniedAsync(() => fixture.Reader.CallAsync("shared", steps[0], r => r, default), "may only read");
+        var settlement = TransactionStep.CreateCheck(default, settlesKey: true);
+        await AssertDeniedAsync(() => fixture.Reader.CallAsync("shared", settlement, r => r, default), "may only read");
     }
 
     [Fact]

@@ -213,6 +213,19 @@ public sealed class SimulationTests
     }
 
     [Fact]
+    public void Simulation_finds_no_write_that_takes_effect_after_it_was_undone()
+    {
+        foreach (var swarm in LateWriteSwarms.All)
+        {
+            for (var seed = 0ul; seed < 25; seed++)
+            {
+                var result = new Simulation(seed, swarm).Run();
+                Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+            }
+        }
+    }
+
+    [Fact]
     public void Simulation_finds_that_every_backup_is_a_consistent_snapshot()
     {
         foreach (var swarm in BackupSwarms.All)

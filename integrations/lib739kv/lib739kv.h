@@ -58,7 +58,7 @@ int kv739_get(char *key, char *value);
  * Returns 0 if the write succeeded and the key had a previous value.
  * Returns 1 if the write succeeded and the key had no previous value. old_value then contains "".
  * Returns -1 on failure. Unless an argument was invalid or all servers were marked as failed, the write may have been applied or
- * may still be applied, so read the key before you retry. */
+ * may still be applied, so repeat it or write a newer value. */
 int kv739_put(char *key, char *value, char *old_value);
 
 #ifdef __cplusplus

@@ -42,7 +42,13 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
 
     public long LastUsedMs { get; set; }
 
+    /// <summary>Gets or sets the number of the challenge that the gateway has not met yet, or 0 if there is none.</summary>
+    public ulong Challenge { get; set; }
+
     public List<Reply> Replies { get; } = [];
+
+    /// <summary>Returns true if a request is a write that the gateway may have given up during an interruption.</summary>
+    public bool MayHaveAbandoned(Request request) => Challenge != 0 && request.Operation is { IsRead: false, IsFence: false };
 }
 
 /// <summary>
@@ -59,6 +65,8 @@ internal sealed class GatewayTable(int limit)
     private bool _hasEvicted;
 
     public int Count => _byId.Count;
+
+    public IEnumerable<GatewayPeer> All => _byId.Values.Select(node => node.Value);
 
     /// <summary>
     /// Returns the gateways that have sent requests since the given time, grouped by principal. The groups with the fewest

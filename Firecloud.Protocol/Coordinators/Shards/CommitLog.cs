@@ -24,6 +24,7 @@ internal sealed class CommitLog(ProposerContext context)
     private const int ClearAfterMs = 50;
 
     private readonly List<LogSlot> _slots = [];
+    private readonly Queue<LoggedCommit> _settling = new();
     private readonly Queue<LoggedCommit> _waiting = new();
     private readonly Queue<LoggedCommit> _waitingLarge = new();
     private long _lastChosenMs = long.MinValue;
@@ -37,7 +38,7 @@ internal sealed class CommitLog(ProposerContext context)
     public Placement Placement { get; } = context.Configuration.Placement;
 
     /// <summary>Gets a value indicating whether <see cref="Advance"/> will have no work until the next request.</summary>
-    public bool IsIdle => Takeover.IsIdle && !HasWaiting && IsEmpty;
+    public bool IsIdle => Takeover.IsIdle && !HasUnlogged && IsEmpty;
 
     public bool IsLoaded => _slots.TrueForAll(slot => slot.IsLoaded);
 
@@ -45,9 +46,13 @@ internal sealed class CommitLog(ProposerContext context)
 
     /// <summary>Gets a value indicating whether giving up the log would leave the outcome of a request open.</summary>
     public bool HasUndecidedWrites =>
-        HasWaiting || _slots.Exists(slot => slot.Commits.Count > 0) || context.OwnedShards.Any(shard => shard.HasUndecidedWrites);
+        HasUnlogged
+        || _slots.Exists(slot => slot.Commits.Count > 0)
+        || context.OwnedShards.Any(shard => shard.HasUndecidedWrites);
 
     private bool HasWaiting => _waiting.Count + _waitingLarge.Count > 0;
+
+    private bool HasUnlogged => HasWaiting || _settling.Count > 0;
 
     public ShardOwner GetOwner(Key key) => context.GetOwner(key.Shard(context.Configuration.Shards));
 
@@ -80,7 +85,7 @@ internal sealed class CommitLog(ProposerContext context)
     {
         foreach (var commit in _slots.SelectMany(slot => slot.Commits))
             commit.Abandon(ReplyStatus.Deposed);
-        while (_waiting.TryDequeue(out var commit) || _waitingLarge.TryDequeue(out commit))
+        while (_waiting.TryDequeue(out var commit) || _waitingLarge.TryDequeue(out commit) || _settling.TryDequeue(out commit))
             commit.Abandon(unsentStatus);
         _slots.Clear();
     }
@@ -89,7 +94,7 @@ internal sealed class CommitLog(ProposerContext context)
     {
         // A commit that arrives while the writes of the previous one are being stored indicates that a third one will follow.
         _expectsCommit = context.NowMs < _lastChosenMs + ProposerOutbox.MaxDeferralMs && _slots.Exists(slot => !slot.IsFree);
-        (commit.RequestBytes > MaxBatchBytes ? _waitingLarge : _waiting).Enqueue(commit);
+        Enqueue(commit);
     }
 
     /// <summary>Returns true if a new owner could find a write in the log that precedes the given Accept call.</summary>
@@ -112,6 +117,8 @@ internal sealed class CommitLog(ProposerContext context)
                 Complete(slot);
         }
         Takeover.Advance();
+        for (var count = _settling.Count; count > 0; count--)
+            Enqueue(_settling.Dequeue());
         while (_waitingLarge.Count > 0 && FindFreeSlot() is not null && _slots[0].IsFree)
             Write(_slots[0], _waitingLarge, MaxLargeBatchBytes);
         while (_waiting.Count > 0 && FindFreeSlot() is { } free)
@@ -126,6 +133,16 @@ internal sealed class CommitLog(ProposerContext context)
             )
                 slot.Write([]);
         }
+    }
+
+    private void Enqueue(LoggedCommit commit)
+    {
+        if (!commit.TrySettle(this))
+            _settling.Enqueue(commit);
+        else if (commit.RequestBytes > MaxBatchBytes)
+            _waitingLarge.Enqueue(commit);
+        else
+            _waiting.Enqueue(commit);
     }
 
     private void Complete(LogSlot slot)

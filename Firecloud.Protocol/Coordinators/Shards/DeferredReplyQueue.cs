@@ -22,14 +22,32 @@ internal sealed class DeferredReplyQueue(ProposerContext context)
         Add(state, state.Latest!, pendingOperation, reply, confirmed || pendingOperation.Origin is SnapshotAttempt);
 
     /// <summary>Queues a reply that is based on the given record instead of the key's latest record.</summary>
-    public void Add(KeyState state, Record record, PendingOperation pendingOperation, Reply reply, bool confirmed)
+    public void Add(KeyState state, Record record, PendingOperation pendingOperation, Reply reply, bool confirmed) =>
+        Add(new DeferredReply(pendingOperation, state, record, reply) { IsConfirmed = confirmed });
+
+    /// <summary>Queues the reply to a write that changes nothing. It also waits until the key is settled.</summary>
+    public void AddAfterSettlement(ShardOwner owner, KeyState state, PendingOperation pending, Reply reply, bool confirmed)
     {
-        var deferred = new DeferredReply(pendingOperation, state, record, reply) { IsConfirmed = confirmed };
-        state.DeferredReplies.Add(deferred);
-        if (confirmed)
-            SendReady(state);
+        var record = state.Latest!;
+        if (owner.Settler.Start(state) is { } status)
+            context.Outbox.Reply(pending.Origin, owner.Replies.NotExecuted(pending.Request, status));
         else
-            _unconfirmed.Add(deferred);
+            Add(new DeferredReply(pending, state, record, reply) { IsConfirmed = confirmed, Settler = owner.Settler });
+    }
+
+    /// <summary>Rejects the requests that wait until a key is settled.</summary>
+    public void RejectUnsettled(ShardOwner owner, KeyState state, ReplyStatus status)
+    {
+        var remaining = 0;
+        foreach (var deferred in state.DeferredReplies.ToArray())
+        {
+            var pending = deferred.PendingOperation;
+            if (deferred.Settler is null)
+                state.DeferredReplies[remaining++] = deferred;
+            else
+                context.Outbox.Reply(pending.Origin, owner.Replies.NotExecuted(pending.Request, status));
+        }
+        state.DeferredReplies.Truncate(remaining);
     }
 
     /// <summary>
@@ -62,8 +80,9 @@ internal sealed class DeferredReplyQueue(ProposerContext context)
         {
             var deferred = state.DeferredReplies[i];
             var ready = deferred.IsConfirmed && context.Rules.Reads.IsChosen(deferred.Record, state.DecidedUpTo);
+            var awaitsSettlement = deferred.Settler?.IsSettled(state) == false;
             var pending = deferred.PendingOperation;
-            if (!ready)
+            if (!ready || awaitsSettlement)
                 state.DeferredReplies[remaining++] = deferred;
             else if (LockOperations.IsWait(pending.Request.Operation, deferred.Reply.Outcome))
                 context.DistributedLocks.Respond(pending, deferred.Reply, context.NowMs);
@@ -71,6 +90,15 @@ internal sealed class DeferredReplyQueue(ProposerContext context)
                 context.Outbox.Reply(pending.Origin, deferred.Reply);
         }
         state.DeferredReplies.Truncate(remaining);
+    }
+
+    private void Add(DeferredReply deferred)
+    {
+        deferred.State.DeferredReplies.Add(deferred);
+        if (deferred.IsConfirmed)
+            SendReady(deferred.State);
+        else
+            _unconfirmed.Add(deferred);
     }
 }
 
@@ -87,6 +115,9 @@ internal sealed class DeferredReply(PendingOperation pendingOperation, KeyState 
     public Record Record { get; } = record;
 
     public Reply Reply { get; } = reply;
+
+    /// <summary>Gets the settler of the key's shard if the reply must wait until the key is settled, or null.</summary>
+    public KeySettler? Settler { get; init; }
 
     public bool IsConfirmed { get; set; }
 }

@@ -111,8 +111,7 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
             return false;
         call.Recipients = votes.AllMembers;
         call.IsHedged = true;
-        foreach (var i in others)
-            outbox.ToMember[i].Add(call.Item);
+        outbox.Send(others, call.Item);
         return true;
     }
 

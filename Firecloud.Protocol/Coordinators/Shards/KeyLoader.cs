@@ -33,7 +33,32 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         context.Calls.ReserveMemory(state.PendingPrepare!, pendingOperation.Request);
     }
 
-    public void OnPrepared(RecordCall call)
+    /// <summary>Handles a Prepare call to which a quorum has responded. It may wait for further responses.</summary>
+    public void OnQuorum(RecordCall call)
+    {
+        if (MayFindOlderQuorum(call))
+            context.Calls.HedgedReads.Hedge(call);
+        else
+            OnPrepared(call);
+    }
+
+    // A record that no quorum has accepted may be an interrupted write, and clients may have read the previous state since.
+    private bool MayFindOlderQuorum(RecordCall call)
+    {
+        var votes = context.Configuration.Votes;
+        var rules = context.Rules;
+        var maxWaitMs = context.Limits.RetransmitAfterMs;
+        // A returning node finds the other members one by one, and it is the most likely one to have an interrupted write.
+        var hasJustReturned = call.StartedMs < context.QuorumRegainedMs + maxWaitMs;
+        var awaited = (hasJustReturned ? votes.AllMembers : context.Reachability.Responding) - call.Tally.Responded;
+        if (awaited.IsEmpty || context.NowMs - call.StartedMs >= maxWaitMs)
+            return false;
+        var version = call.SelectRecord(votes, rules).Version;
+        var isOfEarlierOwner = !version.IsNone && version.Ballot < owner.Ballot;
+        return isOfEarlierOwner && votes.IsQuorum(awaited | call.GetCountedMembersBelow(version, votes, rules));
+    }
+
+    private void OnPrepared(RecordCall call)
     {
         call.IsDone = true;
         context.Calls.Remove(call); // Release the call's memory first, so that it cannot make the waiting requests fail as busy.
@@ -42,32 +67,36 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
             return;
         var votes = context.Configuration.Votes;
         var rules = context.Rules;
-        var newest = call.GetNewest(votes, rules).Record;
-        var isAbsentFromCell = !newest.Exists && state.Latest is null;
+        var newestVersion = call.GetNewest(votes, rules).Record.Version;
+        var selected = call.SelectRecord(votes, rules);
+        var isAbsentFromCell = !selected.Exists && state.Latest is null;
         if (isAbsentFromCell && owner.Role == ShardRole.Importing)
         {
             StartPull(state, call);
             return;
         }
         state.PendingPrepare = null;
-        if (rules.Ballots.HasLostOwnership(newest.Version, owner.Ballot))
+        if (rules.Ballots.HasLostOwnership(newestVersion, owner.Ballot))
         {
             // A newer owner wrote this record, so this node has lost the shard. Step down and redirect the waiting requests.
-            owner.ObserveBallot(newest.Version.Ballot);
+            owner.ObserveBallot(newestVersion.Ballot);
             owner.StepDown();
             return;
         }
         if (!rules.KeyCache.IsPrepareObsolete(state.Latest))
         {
-            var isDecided = call.IsAcceptedByQuorum(votes, newest.Version, rules);
+            // Unless a quorum has accepted the newest record, the selected one is written again, which supersedes all others.
+            var isDecided = call.IsAcceptedByQuorum(votes, newestVersion, rules);
             var logged = state.Logged;
             state.Logged = null;
-            if (logged is not null && newest.Modified < logged.Version)
+            if (isDecided)
+                state.Examined = call.Tally.GetCountedMembers(votes, rules);
+            if (logged is not null && selected.Modified < logged.Version)
                 Load(state, logged, isDecided: false);
             else
                 Load(
                     state,
-                    newest.Exists ? newest : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules)),
+                    selected.Exists ? selected : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules)),
                     isDecided
                 );
         }

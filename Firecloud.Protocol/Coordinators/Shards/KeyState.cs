@@ -27,6 +27,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
         {
             cache.OnRecordReplaced(field, value);
             field = value;
+            BeforeSettlement = null;
             if (value is null)
                 History = null;
         }
@@ -37,6 +38,18 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// no such writes or the record is unknown.
     /// </summary>
     public Record? BeforeUnsentWrites { get; set; }
+
+    /// <summary>Gets or sets the record that <see cref="Latest"/> repeats in order to settle the key, or null.</summary>
+    public Record? BeforeSettlement { get; set; }
+
+    /// <summary>Gets the record against which reads are validated, so that settling a key does not fail its readers.</summary>
+    public Record LastChange => BeforeSettlement ?? Latest!;
+
+    /// <summary>Gets or sets the members that have promised the current ballot, and have no newer record of the key.</summary>
+    public MemberSet Examined { get; set; }
+
+    /// <summary>Gets or sets the call that has asked the remaining members for their records, or null if none has.</summary>
+    public ExaminationCall? Examination { get; set; }
 
     /// <summary>Gets the latest value as the next write's delta base, which is empty if the value is absent or unknown.</summary>
     public DeltaBase DeltaBase => Latest is { Value: { } value } ? new(Key, Latest.Version, value) : default;
@@ -134,6 +147,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// <summary>Gets a value indicating whether a Prepare call, a request, a commit or a reply is pending for the key.</summary>
     public bool HasWaitingRequests =>
         PendingPrepare is not null
+        || Examination is { IsDone: false }
         || _waiting is { Count: > 0 }
         || DeferredReplies.Count > 0
         || LockQueue is not null

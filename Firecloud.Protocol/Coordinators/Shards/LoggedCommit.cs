@@ -18,6 +18,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     private readonly CommitRecord? _commit = pending.Request.DecodeCommit();
     private readonly List<HeldKey> _held = [];
     private RecordVersion _slotVersion;
+    private ReplyStatus? _settlementFailure;
     private int _delayMs;
 
     /// <summary>Gets the writes, including that of the commit slot. They exist after a successful validation.</summary>
@@ -28,9 +29,32 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
 
     public int RequestBytes => pending.Request.Operation.Value?.Length ?? 0;
 
+    /// <summary>Starts to settle the keys that the transaction has tried to write but left unchanged.</summary>
+    /// <returns>False if the commit must wait, and the caller must call this method again.</returns>
+    public bool TrySettle(CommitLog log)
+    {
+        var isSettled = true;
+        for (var i = 0; i < _commit?.SettledReadCount && _settlementFailure is null; i++)
+        {
+            var (key, version) = _commit.Reads[i];
+            var owner = log.GetOwner(key);
+            if (FindUnchanged(owner, key, version) is not { } state)
+                return true; // The validation fails.
+            _settlementFailure = owner.Settler.Start(state);
+            state.CountAccess(); // Evicting the key from the cache would abort the transaction.
+            isSettled &= owner.Settler.IsSettled(state);
+        }
+        return isSettled || _settlementFailure is not null;
+    }
+
     /// <summary>Holds the keys and creates the writes, or else responds that nothing was written.</summary>
     public bool TryValidate(CommitLog log)
     {
+        if (_settlementFailure is { } status)
+        {
+            Abandon(status);
+            return false;
+        }
         var maxBytes = new SizeLimits(0, context.MaxValueBytes).MaxLoggedBytes;
         var outcome =
             _commit is not { Leader: null } || !TryHoldSlot() ? Outcome.NotMatched
@@ -107,6 +131,9 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
             var owner = log.GetOwner(write.Key);
             if (FindUnchanged(owner, write.Key, write.Version) is not { } state || !HasLock(state, write.Version))
                 return false;
+            // The write has the version of its lock, so it cannot follow the rewrite that has settled the key.
+            if (state.BeforeSettlement is not null && state.Latest!.Version > write.Version)
+                return false;
             var decision = Decision.Write(write.Value, write.ExpiresAt, false) with
             {
                 ValueKind = write.ValueKind,
@@ -114,10 +141,13 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
             };
             Hold(owner, state, write.Version, state.MemoryLock!.Request, decision);
         }
-        foreach (var (key, version) in commit.Reads)
+        for (var i = 0; i < commit.Reads.Count; i++)
         {
+            var (key, version) = commit.Reads[i];
             var owner = log.GetOwner(key);
             if (FindUnchanged(owner, key, version) is not { } state)
+                return false;
+            if (i < commit.SettledReadCount && !owner.Settler.IsSettled(state))
                 return false;
             // Overlapping readers must not starve a writer that waits for the key.
             if (state is not { Lock: null, LockQueue: null } && !HasLock(state, version))
@@ -131,7 +161,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     private KeyState? FindUnchanged(ShardOwner owner, Key key, RecordVersion readVersion) =>
         owner is { IsOpen: true, LogsCommits: true }
         && owner.FindLoaded(key) is { IsCommitting: false } state
-        && context.Rules.Transactions.PassesCheck(state.Latest!, readVersion)
+        && context.Rules.Transactions.PassesCheck(state.LastChange, readVersion)
             ? state
             : null;
 

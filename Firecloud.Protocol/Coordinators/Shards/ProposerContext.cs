@@ -61,6 +61,7 @@ internal sealed class ProposerContext
         _shards = new ShardOwner?[configuration.Shards];
         Log = new CommitLog(this);
         DeferredReplies = new DeferredReplyQueue(this);
+        Agreement = new AgreementCheck(this);
         HandOvers = new HandOverTracker(this);
         ContendedKeys = new ContendedKeys(limits.MaxDedupEntries);
         TransactionCounters = previous?.TransactionCounters ?? new TransactionCounters();
@@ -81,6 +82,9 @@ internal sealed class ProposerContext
     public Rules Rules { get; }
 
     public Reachability Reachability { get; }
+
+    /// <summary>Gets or sets the monotonic time at which the responsive members last came to form a quorum, or null.</summary>
+    public long? QuorumRegainedMs { get; set; }
 
     public QuorumCallTable Calls { get; }
 
@@ -140,6 +144,8 @@ internal sealed class ProposerContext
     public LargeValueSizes? LargeValues { get; set; }
 
     public DeferredReplyQueue DeferredReplies { get; }
+
+    public AgreementCheck Agreement { get; }
 
     public LockWaitTable LockWaits { get; }
 

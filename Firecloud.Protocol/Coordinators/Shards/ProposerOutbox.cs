@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
@@ -35,6 +36,12 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     public List<PendingPull> Pulls { get; } = [];
 
     public void Reply(IRequestOrigin origin, Reply reply) => Replies.Add((origin, reply));
+
+    public void Send(MemberSet recipients, in ReplicaItem item)
+    {
+        foreach (var member in recipients & MemberSet.FirstN(ToMember.Length))
+            ToMember[member].Add(item);
+    }
 
     /// <summary>
     /// Saves a key's current record, so that snapshot reads can use it until the next write is sent. Call this method before

@@ -72,6 +72,10 @@ internal sealed class QuorumCallTable(
     /// <summary>Gets a snapshot of the unfinished quorum reads. These reads do not depend on the ownership of a shard.</summary>
     public RecordCall[] PendingReads => [.. _calls.Values.OfType<RecordCall>().Where(r => r.Owner is null && !r.IsDone)];
 
+    /// <summary>Gets a snapshot of the unfinished calls that return records.</summary>
+    public QuorumCall[] PendingRecordCalls =>
+        [.. _calls.Values.Where(call => call is RecordCall or ExaminationCall && !call.IsDone)];
+
     /// <summary>Starts an Accept call. Only its first transmission may use the delta.</summary>
     public AcceptCall StartAccept(
         ShardOwner owner,
@@ -94,6 +98,9 @@ internal sealed class QuorumCallTable(
                 ReadOperation = reader,
             }
         );
+
+    public ExaminationCall StartExamination(ShardOwner owner, KeyState state, MemberSet members) =>
+        Start(new ExaminationCall(NextReadCallId(), owner, owner.Ballot, state, NowMs) { Recipients = members });
 
     public ConfirmCall StartConfirm(ShardOwner owner) => Start(new ConfirmCall(NextReadCallId(), owner, owner.Ballot, NowMs));
 
@@ -225,11 +232,7 @@ internal sealed class QuorumCallTable(
             call.SentMs = call is RecordCall { Owner: null } ? call.SentMs : NowMs;
             // Mark the queued writes as sent, because this retransmission may be the first time that a write leaves the node.
             outbox.OnWritesSent();
-            for (var i = 0; i < _memberCount; i++)
-            {
-                if (unresponsive.Contains(i))
-                    outbox.ToMember[i].Add(call.Item);
-            }
+            outbox.Send(unresponsive, call.Item);
         }
     }
 
@@ -256,8 +259,12 @@ internal sealed class QuorumCallTable(
             ReserveMemory(call, accept.Record.SizeInBytes);
         else if (call is RecordCall)
             ReserveMemory(call, _averageResponseBytes);
+        else if (call is ExaminationCall examination)
+            ReserveMemory(call, call.Recipients.Count * examination.State.Latest!.SizeInBytes);
         if (call is AcceptCall)
             outbox.ToAll.Add(call.Item with { Delta = delta });
+        else if (call is ExaminationCall)
+            outbox.Send(call.Recipients, call.Item);
         else
             HedgedReads.Add(call);
         return call;

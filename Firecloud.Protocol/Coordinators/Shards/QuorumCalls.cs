@@ -120,7 +120,24 @@ internal sealed class ConfirmCall(ulong id, ShardOwner owner, Ballot ballot, lon
 {
     public DeferredReply[] DeferredReplies { get; set; } = [];
 
+    /// <summary>Gets or sets a value indicating whether the call is complete only when every member has responded.</summary>
+    public bool NeedsAllMembers { get; set; }
+
     public override ReplicaItem Item => new(ReplicaOperation.Confirm, Id, Shard, ballot, default, null);
+}
+
+/// <summary>
+/// A Prepare for the members that have not reported on a cached key. Every recipient must respond.
+/// </summary>
+internal sealed class ExaminationCall(ulong id, ShardOwner owner, Ballot ballot, KeyState state, long startedMs)
+    : QuorumCall(id, owner.Shard, owner, startedMs)
+{
+    public KeyState State { get; } = state;
+
+    /// <summary>Gets the version of the cached record at the start of the call.</summary>
+    public RecordVersion Version { get; } = state.Latest!.Version;
+
+    public override ReplicaItem Item => new(ReplicaOperation.Prepare, Id, Shard, ballot, State.Key, null);
 }
 
 /// <summary>
@@ -162,17 +179,34 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     /// A response is ignored if its sender has since lost its state. If versions are equal, a response that includes the value is
     /// preferred.
     /// </summary>
-    public StoredRecord GetNewest(Votes votes, Rules rules)
+    public StoredRecord GetNewest(Votes votes, Rules rules) => GetNewest(Tally.GetCountedMembers(votes, rules));
+
+    /// <summary>
+    /// Returns the oldest record that is the newest one in some quorum of the responses. Using it is equivalent to losing the
+    /// responses with newer records, none of which is chosen.
+    /// </summary>
+    public Record SelectRecord(Votes votes, Rules rules)
     {
-        var newest = StoredRecord.None;
+        var selected = GetNewest(votes, rules).Record;
+        while (true)
+        {
+            var older = GetCountedMembersBelow(selected.Version, votes, rules);
+            if (!rules.Settlement.MayIgnoreRecord(votes, older))
+                return selected;
+            selected = GetNewest(older).Record;
+        }
+    }
+
+    /// <summary>Returns the members that responded with an older version, and have not lost their state since.</summary>
+    public MemberSet GetCountedMembersBelow(RecordVersion version, Votes votes, Rules rules)
+    {
+        var older = MemberSet.Empty;
         foreach (var i in Tally.GetCountedMembers(votes, rules))
         {
-            var order = _responses[i].Stored.Record.Version.CompareTo(newest.Record.Version);
-            var maySupplyValue = order == 0 && newest.IsValueOmitted;
-            if (order > 0 || maySupplyValue)
-                newest = _responses[i].Stored;
+            if (_responses[i].Stored.Record.Version < version)
+                older = older.With(i);
         }
-        return newest;
+        return older;
     }
 
     /// <summary>
@@ -232,5 +266,18 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
                 acceptors = acceptors.With(i);
         }
         return Tally.IsQuorum(votes, acceptors, rules);
+    }
+
+    private StoredRecord GetNewest(MemberSet members)
+    {
+        var newest = StoredRecord.None;
+        foreach (var i in members)
+        {
+            var order = _responses[i].Stored.Record.Version.CompareTo(newest.Record.Version);
+            var maySupplyValue = order == 0 && newest.IsValueOmitted;
+            if (order > 0 || maySupplyValue)
+                newest = _responses[i].Stored;
+        }
+        return newest;
     }
 }

@@ -98,6 +98,17 @@ internal sealed class ReserveGuard(ProposerContext context)
         return Charge(bytes, growthBytes < 0 ? ReserveTier.Removal : ReserveTier.Growth, growthBytes);
     }
 
+    /// <summary>Charges the rewrite that settles a key.</summary>
+    /// <returns>The status with which to reject the request that needs the rewrite, or null if the owner may write.</returns>
+    public ReplyStatus? AdmitRewrite(Key key, Record record)
+    {
+        if (!IsActive)
+            return null;
+        // Resolving a lock and changing the configuration must remain possible, because they can free space.
+        var isEssential = key == ConfigurationRecord.Key || (record.Exists && TransactionKeys.IsSlot(key.Span));
+        return Charge(isEssential ? 0 : GetCostBytes(key, record, record.Value), ReserveTier.Bookkeeping);
+    }
+
     // Lock renewals and repeated invalidations count as removals, so that a flood of new locks cannot make held locks expire.
     private static ReserveTier SelectTier(Request request, byte[] value, long growthBytes)
     {

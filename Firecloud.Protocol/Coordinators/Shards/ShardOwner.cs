@@ -85,6 +85,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 
     public KeyLoader Loader => field ??= new KeyLoader(context, this, _keys, _leaseStarts);
 
+    public KeySettler Settler => field ??= new KeySettler(context, this);
+
     public TransactionExecutor Transactions => field ??= new TransactionExecutor(context, this);
 
     /// <summary>
@@ -145,8 +147,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         {
             if (context.Calls.IsFull)
                 context.Outbox.Reply(pending.Origin, Replies.NotExecuted(pending.Request, ReplyStatus.Busy));
-            else
+            else if (context.Rules.Settlement.MayExecuteAfterTakeover(pending.Request.Operation))
                 Execute(pending);
+            else
+                context.Outbox.Reply(pending.Origin, Replies.NotExecuted(pending.Request, ReplyStatus.BallotMismatch));
         }
         _waitingForOpen.Clear();
         context.Outbox.Announce(this);
@@ -331,7 +335,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         var isCurrentBallot = IsOwner && call.Record.Version.Ballot == Ballot;
         var isNewest = isCurrentBallot && _keys.Contains(call.State) && call.State.Latest == call.Record;
-        if (isNewest && call.State is { IsIdle: true, MemoryLock: null })
+        // The commit log keeps using the states of its slots.
+        if (isNewest && call.State is { IsIdle: true, MemoryLock: null } && !LogSlots.Contains(call.State.Key))
             _keys.Remove(call.State);
         return isNewest;
     }
@@ -348,6 +353,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         Invariant.That(_keys.Count == 0);
         Become(ShardState.ConfirmingShard);
         _ballot.Acquire();
+        context.Agreement.Reset();
         _consecutiveReads = 0;
         _reclaimCall = null;
         _leaseStarts.OnBallotAcquired();
@@ -507,16 +513,15 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             return;
         if (LockNames.IsLockKey(request.Key.Span))
             decision = context.DistributedLocks.Order(this, pendingOperation, decision, context.NowMs);
-        // If a conditional write fails on its first attempt, reply without writing. A retry must store the failure in the record
-        // instead, so that a partially replicated write from an earlier attempt can never take effect.
+        // If a conditional write fails on its first attempt, the failure is not stored. A retry must store it in the record, so
+        // that an earlier attempt can never take effect.
         if (!decision.Writes && pendingOperation.IsFirstAttempt)
         {
-            DeferredReplies.Add(
-                state,
-                pendingOperation,
-                Replies.ForFailedCondition(request, ExpireIfDue(state), decision),
-                confirmed
-            );
+            var reply = Replies.ForFailedCondition(request, ExpireIfDue(state), decision);
+            if (request.Operation.IsRenewingGet) // The miss of a cache with sliding expirations must leave no tombstone.
+                DeferredReplies.Add(state, pendingOperation, reply, confirmed);
+            else
+                DeferredReplies.AddAfterSettlement(this, state, pendingOperation, reply, confirmed);
         }
         else
         {

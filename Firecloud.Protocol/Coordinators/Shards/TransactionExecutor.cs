@@ -62,7 +62,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         // A commit that is being logged may already be visible in a shard that has a new owner.
         var passes =
             !state.IsCommitting
-            && context.Rules.Transactions.PassesCheck(state.Latest!, pending.Request.Operation.ExpectedVersion);
+            && context.Rules.Transactions.PassesCheck(state.LastChange, pending.Request.Operation.ExpectedVersion);
         if (!passes)
             context.TransactionCounters.Conflicts++;
         var reply = owner.Replies.WithoutValue(
@@ -70,7 +70,10 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             state.Latest!.Version,
             passes ? Outcome.Applied : Outcome.NotMatched
         );
-        owner.DeferredReplies.Add(state, pending, reply, confirmed);
+        if (passes && pending.Request.Operation.SettlesKey)
+            owner.DeferredReplies.AddAfterSettlement(owner, state, pending, reply, confirmed);
+        else
+            owner.DeferredReplies.Add(state, pending, reply, confirmed);
     }
 
     /// <summary>

@@ -13,7 +13,7 @@ namespace Firecloud.Protocol.Coordinators.Throttling;
 /// </param>
 /// <param name="ReadQuorumTimeoutMs">
 /// How long a quorum read waits for further responses when the replicas disagree, in milliseconds. After this time, the get is
-/// redirected to the shard owner.
+/// redirected to the shard owner. An owner that settles a key waits as long for the members outside its quorum.
 /// </param>
 /// <param name="BlindWriteDelayMs">
 /// How long blind writes (writes that skip reading the current record) stay disabled after this node takes over a shard from
@@ -77,6 +77,15 @@ internal sealed record ProposerLimits(
 
     /// <summary>Gets the maximum duration of a hand-over, in milliseconds. With 0, a takeover never waits.</summary>
     public required int HandOverTimeoutMs { get; init; }
+
+    /// <summary>
+    /// Gets the time after which the preferred member takes over from an owner that does not respond, even if no request needs
+    /// that, in milliseconds.
+    /// </summary>
+    public int TakeoverDelayMs { get; init; } = 500;
+
+    /// <summary>Gets the number of keys that an owner examines one by one before it tries to settle all keys together.</summary>
+    public int ExaminationsBeforeAgreement { get; init; } = 64;
 
     /// <summary>Gets the time for which expiration or purging must be behind before writers slow down, in milliseconds.</summary>
     public int ThrottleAfterMs { get; init; } = 500;

@@ -143,6 +143,11 @@ internal record Operation
     /// </summary>
     public bool FreesSpace { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether a Check stands for a write that has changed nothing, and so settles the key.
+    /// </summary>
+    public bool SettlesKey { get; init; }
+
     /// <summary>Gets a value indicating whether only an administrator or a member may send the operation.</summary>
     public bool RequiresAdmin => Kind == OperationKind.Pull || IsRestore;
 
@@ -186,6 +191,9 @@ internal record Operation
 
     /// <summary>Gets a value indicating whether the operation is a get of one key.</summary>
     public bool IsGet => Kind == OperationKind.Get && SnapshotKeys is null;
+
+    /// <summary>Gets a value indicating whether the operation reads a value and changes at most its expiration.</summary>
+    public bool IsRenewingGet => Update is { Change: UpdateChange.Keep, ReturnsNew: true };
 
     /// <summary>Gets a value indicating whether the operation is read-only (Get, Peek, Check or Pull).</summary>
     public bool IsRead => Kind is OperationKind.Get or OperationKind.Peek or OperationKind.Check or OperationKind.Pull;
@@ -239,6 +247,13 @@ internal record Operation
     /// condition never holds.
     /// </summary>
     public static Operation Fence { get; } = CompareAndSet(RecordVersion.Unmatchable, null);
+
+    /// <summary>
+    /// Returns the operation for a further attempt that stops this write. An update of one version keeps its form, so that the
+    /// reply shows whether an earlier attempt was applied. The other commands of its group can then continue.
+    /// </summary>
+    public Operation ToFence() =>
+        Update is { If: UpdateCondition.VersionEquals } ? this with { ExpectedVersion = RecordVersion.Unmatchable } : Fence;
 
     /// <summary>Gets a value indicating whether the operation is a compare-and-set that can never change a value.</summary>
     public bool IsFence => Kind == OperationKind.CompareVersionAndSet && ExpectedVersion == RecordVersion.Unmatchable;

@@ -70,8 +70,15 @@ internal sealed record TransactionStep
         };
 
     /// <summary>Creates an operation whose condition holds if the key has not been written since a read version.</summary>
-    public static Operation CreateCheck(RecordVersion readVersion) =>
-        new() { Kind = OperationKind.Check, ExpectedVersion = readVersion };
+    /// <param name="readVersion">The version that the Lock or Peek has returned.</param>
+    /// <param name="settlesKey">The value of <see cref="Operation.SettlesKey"/>.</param>
+    public static Operation CreateCheck(RecordVersion readVersion, bool settlesKey = false) =>
+        new()
+        {
+            Kind = OperationKind.Check,
+            ExpectedVersion = readVersion,
+            SettlesKey = settlesKey,
+        };
 
     /// <summary>
     /// Creates the operation on a commit slot that validates an attempt's speculative reads, and logs its writes. The outcome is

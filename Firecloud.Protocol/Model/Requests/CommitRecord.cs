@@ -39,6 +39,9 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// <summary>Gets the keys that a commit through the log has read but not written, with their read versions.</summary>
     public IReadOnlyList<(Key Key, RecordVersion Version)> Reads { get; init; } = [];
 
+    /// <summary>Gets the number of leading <see cref="Reads"/> whose keys the owner must settle before it logs the commit.</summary>
+    public int SettledReadCount { get; init; }
+
     /// <summary>Gets a value indicating whether a commit through the log leaves its locks to Finish operations.</summary>
     public bool KeepsLocks { get; init; }
 
@@ -93,11 +96,13 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
             var reads = new (Key, RecordVersion)[readCount];
             for (var i = 0; i < reads.Length; i++)
                 reads[i] = (reader.ReadKey(), reader.ReadVersion());
-            return Array.TrueForAll(writes, IsValid)
+            var settledReadCount = reader.AtEnd ? 0 : reader.ReadVarint();
+            return Array.TrueForAll(writes, IsValid) && settledReadCount <= (ulong)readCount
                 ? new CommitRecord(attempt, writes)
                 {
                     Leader = leader,
                     Reads = reads,
+                    SettledReadCount = (int)settledReadCount,
                     KeepsLocks = keepsLocks,
                 }
                 : null;
@@ -147,6 +152,8 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
             writer.WriteKey(key);
             writer.WriteVersion(version);
         }
+        if (SettledReadCount > 0)
+            writer.WriteVarint((ulong)SettledReadCount);
         return writer.ToArray();
     }
 }

@@ -56,7 +56,8 @@ internal sealed class RespConnection : IClientContext
         _slot = slot;
         _readsStopped = new CancellationTokenSource(Timeout.InfiniteTimeSpan, server.Time);
         Session = session;
-        Account = new ClientAccount(server.Budget, slot.Address, principal: $"{(session.RemoteEndPoint as IPEndPoint)?.Address}")
+        Presence = new ClientPresence(context, server.Node.Interruptions, server.Node.Time);
+        Account = new ClientAccount(server.Budget, slot.Address, $"{(session.RemoteEndPoint as IPEndPoint)?.Address}", Presence)
         {
             Terminated = _termination.Token,
             ReadsStopped = _readsStopped.Token,
@@ -90,6 +91,8 @@ internal sealed class RespConnection : IClientContext
     public ClientNotifications Notifications { get; }
 
     public ClientAccount Account { get; }
+
+    public ClientPresence Presence { get; }
 
     public Principal? User => Session.User;
 
@@ -160,6 +163,7 @@ internal sealed class RespConnection : IClientContext
             Session.IsBlocked = false;
             Server.Counters.AddBlockedClients(-1);
             Meter.Restart();
+            Presence.OnWoken();
             _input.Wake();
         }
         await LeaveEventLoop();
@@ -277,10 +281,13 @@ internal sealed class RespConnection : IClientContext
             {
                 _input.Advance(read.Buffer, read.Buffer, hasMore: true, isUnauthenticated: false);
                 await WaitForEndOfPauseAsync(pause);
-                // A client that has left resends these commands to the new primary, so they must not run here.
-                _closing = HasInputEnded;
                 continue;
             }
+            // A client that has left continues at another node, where these commands must not undo its later writes.
+            if (Presence.HasLeft(_server.Switchover.LastPause))
+                break;
+            if (!read.Buffer.IsEmpty)
+                Presence.OnReceived();
             Session.LastActivityMs = Server.Time.MonotonicMs();
             var isUnauthenticated = Session.User is null;
             var exceedsInputLimit = isUnauthenticated && _input.ExceedsUnauthenticatedLimit(read.Buffer.Length);

@@ -1,5 +1,6 @@
 using Akka.Event;
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Switchovers;
@@ -19,11 +20,16 @@ internal sealed class Switchover(RespServer server)
     private readonly TaskCompletionSource _stopRequested = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly TaskCompletionSource _closed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile ClientPause? _pause = new(); // The listeners accept clients before RunAsync is called.
+    private volatile Interruption? _lastPause;
+    private long _pauseStartMs;
     private volatile StopRequest _stop;
     private RedisListeners _advertised = RedisListeners.None;
 
     /// <summary>Gets the pause that is in progress, or null.</summary>
     public ClientPause? Pause => _pause;
+
+    /// <summary>Gets the latest pause that has ended, or null.</summary>
+    public Interruption? LastPause => _lastPause;
 
     /// <summary>Gets a value indicating whether the Redis listener is closing its connections and accepts no new ones.</summary>
     public bool IsClosing => _drain.RefusesClients;
@@ -36,6 +42,7 @@ internal sealed class Switchover(RespServer server)
     public async Task RunAsync(RedisListeners listeners, CancellationToken stopping)
     {
         var role = new PrimaryRole(NowMs, server.Settings.OutageGraceMs);
+        _pauseStartMs = server.Node.Time.MonotonicMs();
         try
         {
             while (!stopping.IsCancellationRequested)
@@ -113,11 +120,15 @@ internal sealed class Switchover(RespServer server)
     {
         if (!isPaused)
         {
+            if (_pause is not null)
+                _lastPause = new Interruption(_pauseStartMs, server.Node.Time.MonotonicMs());
             Interlocked.Exchange(ref _pause, null)?.End();
             return;
         }
         if (_pause?.SplitsPipelines == splitsPipelines)
             return;
+        if (_pause is null)
+            _pauseStartMs = server.Node.Time.MonotonicMs();
         _pause ??= new ClientPause();
         _pause.SplitsPipelines = splitsPipelines;
         // A connection marks itself as busy and then checks for a pause. With this barrier, it needs no fence of its own.

@@ -178,7 +178,12 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Creates an object that reads and deletes key ranges with the permissions of the client's user.</summary>
     /// <remarks>Redis Cluster clients send the standard range commands to every primary, and combine the results.</remarks>
     public UserRanges CreateRanges(CancellationToken stop, bool outlastsClient = false) =>
-        new(Server.Node, Session.User!, stop, outlastsClient ? new(Account.Flow.Principal) : Account.Flow)
+        new(
+            Server.Node,
+            Session.User!,
+            stop,
+            outlastsClient ? new(Account.Flow.Principal) { Client = Account.Flow.Client } : Account.Flow
+        )
         {
             Database = Database,
             OmittedShards = Topology is { } topology && Spec.Group != "firecloud" ? topology.OtherShards : default,

@@ -107,8 +107,10 @@ internal sealed class GroupExecutor(ServerContext server)
                     );
                 else if (phase == Phase.Publication)
                     await MessagePublisher.SendAsync(server, [.. group.Publishers.SelectMany(c => ((StoreCommand)c).Messages)]);
+                else if (phase.IsCommit)
+                    await SendAsync(phase, new Flow(user) { Client = new Writers(group.GetWriters()) });
                 else
-                    await SendAsync(phase, phase.IsCancellable ? flow : sharedFlow);
+                    await SendBeforeCommitAsync(group, phase, phase.IsCancellable ? flow : sharedFlow);
                 ApplyBackpressure(group, phase);
             }
         }
@@ -123,6 +125,15 @@ internal sealed class GroupExecutor(ServerContext server)
         // Use the thread pool, because groups without store operations complete synchronously and could overflow the stack.
         foreach (var next in ready)
             _ = Task.Run(() => RunAsync(queue, next, user));
+    }
+
+    // The gateway notices only the delay of the commit itself.
+    private async Task SendBeforeCommitAsync(CommandGroup group, Phase phase, Flow flow)
+    {
+        var startMs = server.Node.Time.MonotonicMs();
+        await SendAsync(phase, flow);
+        if (server.Node.Time.MonotonicMs() - startMs >= Interruptions.ThresholdMs)
+            new Writers(group.Pipelines).OnDelayed();
     }
 
     private async Task RenewLocksAsync(CommandGroup group, PeriodicTimer timer, Flow flow)
@@ -146,5 +157,17 @@ internal sealed class GroupExecutor(ServerContext server)
             await SendAsync(phases.Current, flow);
             ApplyBackpressure(group, phases.Current);
         } while (phases.MoveNext());
+    }
+
+    // A commit stops if any of its clients may have left. The group then repeats the commands of the others.
+    private sealed class Writers(IReadOnlyList<Pipeline> pipelines) : IRemoteClient
+    {
+        public bool MayHaveLeft() => pipelines.Any(static pipeline => ((RespPipeline)pipeline).Client.Presence.MayHaveLeft());
+
+        public void OnDelayed()
+        {
+            foreach (var pipeline in pipelines)
+                ((RespPipeline)pipeline).Client.Presence.OnDelayed();
+        }
     }
 }

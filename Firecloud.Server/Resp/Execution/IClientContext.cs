@@ -1,4 +1,5 @@
 using Firecloud.Actors.Settings;
+using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Push;
 
 namespace Firecloud.Server.Resp.Execution;
@@ -16,6 +17,8 @@ internal interface IClientContext : IPushClient
     RespBatch Batch { get; }
 
     CommandMeter Meter { get; }
+
+    ClientPresence Presence { get; }
 
     /// <summary>True if the client has closed the connection or its sending side.</summary>
     bool HasInputEnded { get; }

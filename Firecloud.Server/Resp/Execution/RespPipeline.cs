@@ -114,6 +114,11 @@ internal sealed class RespPipeline : Pipeline
                 command.Abort = FailureResults.Cancelled;
                 return;
             }
+            if (Client.Presence.MayHaveLeft())
+            {
+                command.Abort = FailureResults.Interrupted;
+                return;
+            }
             if (command is ScriptInvocation { IsReadOnly: true } && Client.Account.ReadsStopped.IsCancellationRequested)
                 throw new ScriptStoppedException(AbandonedScripts.Reason);
             var responseBytes = await command.EvaluateAsync(workspace, this);

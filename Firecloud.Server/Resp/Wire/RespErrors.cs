@@ -82,7 +82,7 @@ internal static class RespErrors
         ),
         (
             "UNKNOWN",
-            "The outcome of a write is unknown. It may have been applied, or may still be applied later. Read the key before you retry the write."
+            "The outcome of a write is unknown. It may have been applied, or may still be applied. The next completed write of the key settles it, even one that changes nothing."
         ),
         (
             "PARTIAL",

@@ -103,7 +103,10 @@ public class AdmissionTests
         var node = CreateNode();
         var ballot = GetOwnedBallot(node);
         var requestedBallot = ballot with { Round = ballot.Round + Ballot.MaxRoundJump, Node = 3 };
-        SendRequests(node, Client, 1, Make.Request(1, Make.Put("a"), requestedBallot, attempt: 2, mode: RequestMode.MustOwn));
+        var request = Make.Request(1, Make.Put("a"), requestedBallot, attempt: 2, mode: RequestMode.MustOwn);
+        SendRequests(node, Client, 1, request);
+        Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(RunUntilIdle(node)).Status);
+        SendRequests(node, Client, 2, request);
         Assert.Equal(ReplyStatus.Done, Assert.Single(RunUntilIdle(node)).Status);
         Assert.Equal(requestedBallot.Round + 1, GetOwnedBallot(node).Round);
     }
@@ -122,6 +125,8 @@ public class AdmissionTests
         SendRequests(node, Client, 1, request);
         Assert.Equal(ReplyStatus.NotReady, Assert.Single(RunUntilIdle(node)).Status);
         SendRequests(node, Client, 2, request);
+        Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(RunUntilIdle(node)).Status);
+        SendRequests(node, Client, 3, request);
         Assert.Equal(ReplyStatus.Done, Assert.Single(RunUntilIdle(node)).Status);
         Assert.Equal(5001ul, GetOwnedBallot(node).Round);
     }

@@ -56,6 +56,24 @@ public sealed class CommitLogTests
         Assert.Equal("new", Make.Text(_owner.ReplyTo(_owner.Send(A, TransactionStep.CreatePeek(1, isSpeculative: true)))?.Value));
     }
 
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1)]
+    public void Commit_settles_only_the_read_keys_that_stand_for_writes_and_does_so_before_it_is_logged(int settledReadCount)
+    {
+        var successor = TakeOver(1);
+        var operation = successor.PrepareCommit("new", [A], reads: [B]);
+        successor.Proposer.GetOwner(B.Shard(Shards)).FindLoaded(B)!.Examined = [1, 2, 3];
+        successor.Proposer.SetReachable([1, 2, 3]);
+        var commit = CommitRecord.Decode(operation.Value)! with { SettledReadCount = settledReadCount };
+
+        var request = successor.Send(Slot, operation with { Value = commit.Encode() });
+
+        Assert.Equal(settledReadCount == 1, Assert.Single(successor.PendingFor(2)).Key == B);
+        successor.DeliverAll(_ => true, [1, 2, 3]);
+        Assert.Equal(Outcome.Applied, successor.ReplyTo(request)?.Outcome);
+    }
+
     [Fact]
     public void Value_of_a_log_slot_matches_its_golden_bytes()
     {

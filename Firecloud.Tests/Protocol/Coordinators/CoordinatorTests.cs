@@ -61,6 +61,22 @@ public class CoordinatorTests
     }
 
     [Fact]
+    public void Coordinator_leaves_the_shards_to_a_member_that_has_taken_them_during_its_warm_up()
+    {
+        var node = CreateNode(1);
+        node.SetReachable([0, 1, 2, 3], warmingUp: [0]);
+        node.Submit(new PendingCall(Make.Key, Make.Put("a"), 60_000));
+        var call = node.Flush().ToReplicas[0].Request.Items[0];
+
+        var rejection = ReplicaResponseItem.Refused(call.CallId, Make.Ballot(9, node: 0));
+        var crashVector = new ReplicaSet().Stores[2].CrashVector;
+        node.TryHandle(new ReplicaResponse(2, node.Epoch, node.Proposer.Context.Boot, crashVector, [rejection]));
+
+        Assert.Equal(0, Assert.Single(node.Flush().ToCoordinator).Member);
+        Assert.Equal(0, node.Proposer.OwnedShardCount);
+    }
+
+    [Fact]
     public void RecentGateways_returns_the_gateways_that_sent_a_request_in_the_last_second()
     {
         var node = CreateNode(0);

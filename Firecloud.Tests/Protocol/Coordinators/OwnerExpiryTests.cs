@@ -358,6 +358,7 @@ public class OwnerExpiryTests
         next.Proposer.OnTick(9000);
         old.Submit(3, TakeLock("A"));
         old.Deliver(3);
+        next.Proposer.SetReachable([0, 3]); // The only quorum contains the lease.
         next.Submit(Make.Request(3, TakeLock("A"), old.Ballot, attempt: 2));
         next.Deliver(3, 0);
         next.DeliverAll();

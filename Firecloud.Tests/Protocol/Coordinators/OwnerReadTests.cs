@@ -102,6 +102,7 @@ public class OwnerReadTests
         replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "old"), 0, 2, 3);
         replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 2), "new"), 1);
         var owner = new OwnerHarness(replicas).BecomeOwner(above: Make.Ballot(1, 3));
+        owner.Proposer.SetReachable([0, 1]); // The only quorum contains the new value.
         owner.Submit(1, Operation.Get);
         owner.Deliver(0, 1);
         Assert.Null(owner.ReplyTo(1));

@@ -74,6 +74,31 @@ public class RepairPassTests
     }
 
     [Fact]
+    public void Repair_pass_copies_a_record_from_below_its_promise_only_if_a_quorum_has_accepted_it()
+    {
+        _group.Put([0, 1, 2], Enumerable.Range(10, 1000), sequence: 2);
+        _group.Put([0, 1, 2], [2], sequence: 2, value: null);
+        _group.Put([1], [1], sequence: 2);
+        PromiseHigherBallot();
+        RunPass();
+        Assert.Equal(1001, AntiEntropy.CopiedRecords);
+        Assert.Equal(1ul, _group.Get(1).Record.Version.Sequence);
+        Assert.Equal([ReplicaGroup.KeyOf(1)], _group.Reported.Distinct());
+    }
+
+    [Theory]
+    [InlineData("v")]
+    [InlineData(null)]
+    public void Comparison_reports_a_record_from_below_its_promise_to_the_owner_instead_of_copying_it(string? value)
+    {
+        _group.Put([0], [1], sequence: 2, value);
+        PromiseHigherBallot();
+        _group.RunFor(5000);
+        Assert.Equal(0, AntiEntropy.CopiedRecords);
+        Assert.Equal([ReplicaGroup.KeyOf(1)], _group.Reported.Distinct());
+    }
+
+    [Fact]
     public void Small_difference_is_repaired_without_a_full_repair_pass()
     {
         _group.Put([0, 1, 2], Enumerable.Range(0, 20), sequence: 2);
@@ -97,6 +122,12 @@ public class RepairPassTests
         _group.Put([0, 3], Enumerable.Range(0, 1000), sequence: 2);
         _group.RunFor(5000);
         Assert.Equal((0, 0), (_group.Pages.Count, AntiEntropy.MissingRecords));
+    }
+
+    private void PromiseHigherBallot()
+    {
+        for (var shard = 0; shard < Shards; shard++)
+            _group.Stores[3].SetPromised(shard, Make.Ballot(2));
     }
 
     private void RunPass()

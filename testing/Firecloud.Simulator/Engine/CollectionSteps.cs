@@ -122,7 +122,7 @@ internal sealed class CollectionSteps(Simulation simulation, ValueKind type)
         Operation Create() => CollectionOperation.Replace(type, getContents().ToMembers(type));
     }
 
-    private CommandStep Add(Key key)
+    public CommandStep Add(Key key)
     {
         var added = CreateElements(_random.Pick(1, 2, 4, 8));
         var (names, description) = (Array.ConvertAll(added, CollectionState.GetName), $"add {Format(added)}");
@@ -145,7 +145,7 @@ internal sealed class CollectionSteps(Simulation simulation, ValueKind type)
         return Edit(key, description, add, GetNumber, old => ([.. old.Union(added).Order()], $"{added.Except(old).Count()}"));
     }
 
-    private CommandStep Remove(Key key)
+    public CommandStep Remove(Key key)
     {
         if (type is ValueKind.List or ValueKind.SortedSet)
             return Pop(key, _random.Pick(1, 2, 5));

@@ -18,7 +18,9 @@ internal sealed class CommandGenerator(Simulation simulation)
 
     public SimCommand CreateWatch() => CreatePlain(_random.Pick(simulation.Keys), TransactionStep.WaitingPeek);
 
-    public SimCommand CreatePlain(Key key, Operation operation) => Declare(new SimCommand(simulation, [new(key, operation)]));
+    public SimCommand CreatePlain(Key key, Operation operation) => CreateCommand([new(key, operation)]);
+
+    public SimCommand CreateCommand(CommandStep[] steps) => Declare(new SimCommand(simulation, steps));
 
     public SimCommand CreateRead(Key key) =>
         simulation.Keys.Contains(key)

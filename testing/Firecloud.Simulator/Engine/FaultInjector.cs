@@ -43,6 +43,8 @@ internal sealed class FaultInjector
             _simulation.Network.BecomeHealthy();
             return;
         }
+        if (_simulation.Options is { FailsOneMemberAtATime: true } or { ClientDepartureRounds: > 0 })
+            return;
         if (_random.OneIn(3))
             _simulation.Network.SlowTo = _random.Next(_simulation.NodeCount);
         if (_random.OneIn(4))
@@ -90,7 +92,7 @@ internal sealed class FaultInjector
                 _simulation.Network.Stall(_random.OneIn(4) ? node.Id : 0, _simulation.NowMs + _random.Next(6000, 10_000));
                 break;
             case Faults.IsolateOwner:
-                IsolateOwner();
+                IsolateUndetected(FindLatestOwner());
                 break;
             case Faults.FullDisk:
                 FillDisk(node);
@@ -204,8 +206,9 @@ internal sealed class FaultInjector
 
     private Predicate<int> ChooseHealthyNodes()
     {
-        // A fault-free run keeps all nodes healthy.
-        for (var tries = 0; _simulation.Options.FaultFreeLatencyLimitMs == 0 && tries < 20 && !_random.OneIn(4); tries++)
+        if (_simulation.Options.FaultFreeLatencyLimitMs > 0 || _simulation.Options.FailsOneMemberAtATime)
+            return _ => true;
+        for (var tries = 0; tries < 20 && !_random.OneIn(4); tries++)
         {
             var healthy = DrawNodes(_simulation.NodeCount);
             if (_simulation.Group.IsQuorum(n => healthy.Contains(n.Id)))
@@ -312,7 +315,18 @@ internal sealed class FaultInjector
         ScheduleViewUpdates();
     }
 
-    private void HealLinks()
+    /// <summary>Cuts all links of a node. Every endpoint detects that after the usual delay.</summary>
+    public void Isolate(SimNode node)
+    {
+        foreach (var other in _simulation.Endpoints)
+        {
+            _simulation.Network.Cut(node.Id, other.Id, true);
+            _simulation.Network.Cut(other.Id, node.Id, true);
+        }
+        ScheduleViewUpdates();
+    }
+
+    public void HealLinks()
     {
         for (var a = 0; a < _simulation.Endpoints.Length; a++)
         {
@@ -367,17 +381,17 @@ internal sealed class FaultInjector
         _simulation.Schedule(200 + _random.Next(800), new SimEvent(EventKind.UpdateView, node.Id, node.Id, null, -1));
     }
 
-    private SimNode FindLatestOwner() => _simulation.Nodes.MaxBy(n => n.Coordinator?.Proposer.GetOwner(0).Ballot ?? Ballot.None)!;
+    public SimNode FindLatestOwner() => _simulation.Nodes.MaxBy(n => n.Coordinator?.Proposer.GetOwner(0).Ballot ?? Ballot.None)!;
 
-    private void IsolateOwner()
+    /// <summary>Cuts all links of a node and restores all others. Only the other endpoints detect that.</summary>
+    public void IsolateUndetected(SimNode node)
     {
-        var owner = FindLatestOwner();
         foreach (var from in _simulation.Endpoints)
         {
             foreach (var to in _simulation.Endpoints)
-                _simulation.Network.Cut(from.Id, to.Id, from == owner || to == owner);
+                _simulation.Network.Cut(from.Id, to.Id, from == node || to == node);
         }
-        foreach (var other in _simulation.Endpoints.Where(p => p != owner))
+        foreach (var other in _simulation.Endpoints.Where(p => p != node))
             _simulation.ExchangeHeartbeats(other);
     }
 
@@ -395,7 +409,7 @@ internal sealed class FaultInjector
         ScheduleRestart(node);
     }
 
-    private void CrashWithoutRestart(SimNode node)
+    public void CrashWithoutRestart(SimNode node)
     {
         node.Crash();
         _simulation.Workload.OnEndpointCrashed(node.Id);

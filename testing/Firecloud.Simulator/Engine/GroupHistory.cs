@@ -46,7 +46,10 @@ internal static class GroupHistory
                 command.IsDone ? Outcome.Done : Outcome.Unknown,
                 command.CalledAt,
                 command.ReturnedAt ?? Operation.Never
-            ).SentOn(command.Connection, command.CalledAt)
+            )
+            {
+                GivenUpAt = command.GivenUpAt,
+            }.SentOn(command.Connection, command.CalledAt)
         );
         return [.. others.Concat(history).Select(transaction => ClearFlags(transaction, watches))];
     }
@@ -88,6 +91,7 @@ internal static class GroupHistory
         {
             Value = value,
             Return = 0,
+            Access = Access.Unsettling,
             Response = new Response
             {
                 Outcome = Outcome.Done,

@@ -127,6 +127,10 @@ internal sealed class GroupWorkload(Simulation simulation)
             Connect(node, mayWrite: false).Enqueue(() => [_generator.CreateRead(key)], _ => { });
     }
 
+    /// <summary>Sends one command on a new connection.</summary>
+    public void StartCommand(SimNode node, CommandStep[] steps) =>
+        Connect(node, mayWrite: true).Enqueue(() => [_generator.CreateCommand(steps)], _ => { });
+
     public SimConnection Connect(SimNode node, bool mayWrite)
     {
         var host = _hosts.Find(other => other.Node == node && other.IsAlive);
@@ -146,8 +150,10 @@ internal sealed class GroupWorkload(Simulation simulation)
             () => _generator.CreateBatch(connection, watch),
             commands =>
             {
-                if (commands.Find(command => command.Result is { Kind: ResultKind.Unknown }) is { Keys: [var use, ..] })
-                    connection.Enqueue(() => [_generator.CreateRead(use.Key)], _ => { });
+                if (commands.Find(command => command.Result is { Kind: ResultKind.Unknown }) is not { Keys: [var use, ..] })
+                    return;
+                connection.Enqueue(() => [_generator.CreateRead(use.Key)], _ => { });
+                simulation.Undo.OnUnknownOutcome(use.Key, connection.Node.Id);
             }
         );
 

@@ -35,6 +35,8 @@ internal sealed class ClientOperation(int number, int endpoint, Key key, Operati
     /// <summary>Gets the number of times that the client may still reissue the operation after an unknown result.</summary>
     public int TriesLeft { get; init; }
 
+    public IReadOnlyList<PendingRequest> Submissions => _calls;
+
     /// <summary>Gets the request IDs of the operation, one for each endpoint at which the client submitted it.</summary>
     public IEnumerable<RequestId> Ids => _calls.Select(c => c.Id);
 
@@ -43,6 +45,9 @@ internal sealed class ClientOperation(int number, int endpoint, Key key, Operati
     /// result.
     /// </summary>
     public bool WasReissued { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the client stopped waiting during an interruption of its node.</summary>
+    public bool HasClientLeft { get; set; }
 
     /// <summary>Returns a copy of this operation with the given index in the history.</summary>
     public ClientOperation WithIndex(int index) =>

@@ -47,6 +47,7 @@ internal sealed class SimClient : ISimEndpoint
         var gatewayId = simulation.Random.NextUInt64();
         var first = group.First.Configuration;
         Gateway = new Gateway(first, -1, gatewayId, simulation.Limits.Gateway, simulation.Random, simulation.Rules);
+        Gateway.RequestCompleted = simulation.Lifetimes.OnCompleted;
         Links = new SimCellLinks(simulation, this, Gateway, 0);
     }
 
@@ -78,6 +79,7 @@ internal sealed class SimClient : ISimEndpoint
 
     public void Submit(PendingRequest call)
     {
+        _simulation.Lifetimes.OnSubmitted(call, Id);
         BeforeInput();
         Gateway.Submit(call);
         AfterInput();

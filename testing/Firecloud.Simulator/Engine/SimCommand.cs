@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Checked = Firecloud.TestSupport.Checker;
@@ -67,6 +68,12 @@ internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : A
 
     /// <summary>Gets the time at which the client received <see cref="AtomicCommand.Result"/>, or null.</summary>
     public long? ReturnedAt { get; private set; }
+
+    /// <summary>Gets or sets the requests of the command's latest execution, which other commands may share.</summary>
+    public IReadOnlyList<PendingRequest> Requests { get; set; } = [];
+
+    /// <inheritdoc cref="Checked.HistoryTransaction.GivenUpAt"/>
+    public long GivenUpAt => Math.Max(ReturnedAt ?? CalledAt, simulation.Lifetimes.GetGivenUpAt(Requests));
 
     public bool IsWatch => steps[0].Operation.Kind == OperationKind.Peek;
 

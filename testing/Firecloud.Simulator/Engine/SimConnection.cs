@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 
@@ -164,12 +165,18 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         );
         commands.ForEach(command => command.SetDirectResults(OperationResult.Unknown("The operation is in flight.")));
         Workload.Count(commands.Count == 1 ? GroupEvent.DirectCommands : GroupEvent.ConcurrentCommands);
-        host.Run([phase], () =>
-        {
-            foreach (var (command, result) in commands.Zip(phase.Results))
-                OnDirectCompleted(command, result);
-            finished();
-        });
+        List<PendingRequest> requests = [];
+        commands.ForEach(command => command.Requests = requests);
+        host.Run(
+            [phase],
+            () =>
+            {
+                foreach (var (command, result) in commands.Zip(phase.Results))
+                    OnDirectCompleted(command, result);
+                finished();
+            },
+            requests
+        );
     }
 
     private void OnDirectCompleted(SimCommand command, in OperationResult result)

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Simulator.Options;
@@ -42,13 +43,14 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
 
     /// <summary>
     /// Runs phases and then an action. Only a node crash stops the phases early, because an abandoned command group would block
-    /// its queue.
+    /// its queue. The requests are added to the given list.
     /// </summary>
-    public void Run(IEnumerable<Phase> phases, Action finished) =>
+    public void Run(IEnumerable<Phase> phases, Action finished, List<PendingRequest>? requests = null) =>
         simulation.Transactions!.Start(
             new SimPhaseRunner(simulation, node, phases.GetEnumerator(), FaultRate)
             {
                 Finished = finished,
+                Requests = requests ?? [],
                 MayStop = false,
                 // Drop replies only for transaction steps, commit slots and B-tree pages. Any other write, or a Commit, would
                 // have to be fenced afterwards, which needs an UnknownWrite that a simulated loss does not create.
@@ -62,7 +64,8 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
     private void Start(GroupQueue queue, CommandGroup group)
     {
         Workload.Count(GroupEvent.SharedGroups, group.Pipelines.Count > 1);
-        Run(RunGroup(group), () => queue.Remove(group).ForEach(next => Continue(() => Start(queue, next))));
+        List<PendingRequest> requests = [];
+        Run(RunGroup(group, requests), () => queue.Remove(group).ForEach(next => Continue(() => Start(queue, next))), requests);
         if (group.NeedsRenewals)
             ScheduleRenewal(group);
     }
@@ -79,13 +82,14 @@ internal sealed class SimGroupHost(Simulation simulation, SimNode node, int time
         }
     }
 
-    private IEnumerable<Phase> RunGroup(CommandGroup group)
+    private IEnumerable<Phase> RunGroup(CommandGroup group, List<PendingRequest> requests)
     {
         foreach (var phase in group.Run(Finish))
         {
             if (phase == Phase.Evaluation)
             {
                 var (pipeline, command) = group.Current;
+                ((SimCommand)command).Requests = requests;
                 command.IsDeferred = pipeline.Commands.Count == 0; // An empty pipeline means that its connection has closed.
                 foreach (var wait in command.IsDeferred ? [] : ((SimCommand)command).Evaluate(group.Workspace, TimeoutMs))
                     yield return wait;

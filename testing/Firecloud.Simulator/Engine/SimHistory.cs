@@ -25,17 +25,23 @@ internal static class SimHistory
     /// operation. That operation may take effect at any time after the fastest clock reaches the expiration time, or never.
     /// </summary>
     public static List<Operation> ToHistory(Simulation simulation, IReadOnlyList<ClientOperation> source) =>
-        [.. source.Select(ToHistory), .. source.Where(MayExpire).Select(a => CreateExpireOperation(simulation, a))];
+        [
+            .. source.Select(a => ToHistory(a) with { GivenUpAt = GetGivenUpAt(simulation, a) }),
+            .. source.Where(MayExpire).Select(a => CreateExpireOperation(simulation, a)),
+        ];
 
     /// <summary>Checks the given operations together with the run's transactions, if it has any.</summary>
-    public static CheckResult Check(
-        Simulation simulation,
-        IReadOnlyList<ClientOperation> source,
-        CheckerOptions? options = null
-    ) =>
-        simulation.Transactions is null
-            ? LinearizabilityChecker.Check(ToHistory(simulation, source), options)
-            : SerializabilityChecker.Check(simulation.Cells?.Losses.HistoryBeforeLoss ?? ToTransactions(simulation, source));
+    public static CheckResult Check(Simulation simulation, IReadOnlyList<ClientOperation> source, CheckerOptions? options = null)
+    {
+        var strictness = simulation.Options.FailsOneMemberAtATime ? Strictness.WritesAndReads : Strictness.Writes;
+        if (simulation.Transactions is null)
+        {
+            var strictOptions = (options ?? CheckerOptions.Default) with { Strictness = strictness };
+            return LinearizabilityChecker.Check(ToHistory(simulation, source), strictOptions);
+        }
+        var history = simulation.Cells?.Losses.HistoryBeforeLoss ?? ToTransactions(simulation, source);
+        return SerializabilityChecker.Check(history, strictness: strictness);
+    }
 
     /// <summary>Builds the history of a run that has transactions. Work that is in flight has an unknown outcome.</summary>
     public static IEnumerable<HistoryTransaction> ToTransactions(Simulation simulation, IReadOnlyList<ClientOperation> source)
@@ -73,6 +79,12 @@ internal static class SimHistory
         );
         return late is null ? null : $"{late}: returned a value that had expired according to every node's clock.";
     }
+
+    // A script sends its attempts without a gateway, and can repeat them at any time.
+    private static long GetGivenUpAt(Simulation simulation, ClientOperation clientOperation) =>
+        clientOperation.HasClientLeft ? clientOperation.ReturnedAt
+        : clientOperation.Submissions.Count == 0 ? Operation.Never
+        : simulation.Lifetimes.GetGivenUpAt(clientOperation.Submissions);
 
     private static string? GetResult(ClientOperation clientOperation) =>
         clientOperation.Operation.Kind == ProtocolKind.Increment ? $"{clientOperation.Result.Number}"

@@ -37,6 +37,7 @@ internal sealed record Packet(int From, int To, object Message, uint Epoch)
                 or AnnouncementBatch
                 or HandOverBatch
                 or PromisedBallots
+                or AgreementResponse
                 or ConfigurationUpdate
                 or ConfigurationUpdateRequest
             );

@@ -142,6 +142,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         {
             IsReady = true,
         };
+        Coordinator.Gateway.RequestCompleted = simulation.Lifetimes.OnCompleted;
         Coordinator.SetTime(ClusterTime);
         Coordinator.OnTick(ClockMs);
         Master = new SimMaster(simulation, this);
@@ -233,6 +234,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     {
         Coordinator = null;
         Incarnation++;
+        simulation.Lifetimes.OnCrashed(id);
         if ((Store as SimStore)?.Crash() == true)
             simulation.CheckDurability();
     }
@@ -326,10 +328,19 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             Scheduler.EnsureTickingIfBusy();
             return;
         }
+        foreach (var attempt in (message as RequestBatch)?.Requests ?? [])
+            OnInTransit(attempt);
         Scheduler.BeforeInput();
         if (!Coordinator!.TryHandle(message, new ReplyTarget(Addresses[from]), RequesterOf(from)))
             throw new InvalidOperationException($"A simulated node cannot handle a message of type {message.GetType().Name}.");
         Scheduler.AfterInput();
+    }
+
+    private void OnInTransit(Request attempt)
+    {
+        simulation.Lifetimes.OnInTransit(attempt);
+        if (attempt.Operation.IsFence)
+            simulation.Invariants?.FencedRequests.Add(attempt.Id);
     }
 
     // Discards a message from a different epoch. If the sender is behind, this node sends it the current configuration. If the
@@ -371,6 +382,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
 
     public void Submit(PendingRequest call)
     {
+        simulation.Lifetimes.OnSubmitted(call, id);
         Scheduler.BeforeInput();
         Coordinator!.Submit(call);
         Scheduler.AfterInput();
@@ -412,9 +424,12 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
 
     public void SetView(MemberSet view, MemberSet suspected = default)
     {
+        var lost = ((View - view) | (suspected - Suspected)).Without(Slot) & Configuration.Votes.AllMembers;
         (View, Suspected) = (view, suspected);
         SampleClocks(view.With(Slot) & Configuration.Votes.AllMembers);
         Scheduler.BeforeInput();
+        foreach (var member in lost)
+            Coordinator!.OnPeerSilent(Addresses[SimGroup.NodeAt(Configuration, member)]);
         var demoted = simulation.Options.InjectsDemotions ? suspected : [];
         var next = new CoordinatorView(
             view,
@@ -491,7 +506,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     public void Flush()
     {
         Scheduler.OnFlushStarted();
-        var output = Coordinator!.Flush();
+        foreach (var attempt in Coordinator!.Gateway.Outbox[Slot])
+            OnInTransit(attempt);
+        var output = Coordinator.Flush();
         foreach (var message in output)
         {
             var request = message.Body as ReplicaRequest;

@@ -90,6 +90,9 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
     public void OnFlushStarted()
     {
         _flushing = false;
+        // A flush can be the first message after a pause.
+        if (_pausedFromMs >= 0)
+            ReplayIdleTicks();
         simulation.Transactions?.Counters.Add(Coordinator.Proposer.Context.TransactionCounters);
     }
 
@@ -135,6 +138,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
             || Coordinator.Proposer.Context.Calls.Count > 0
             || Coordinator.Proposer.Context.DelayedAccepts.HasUnsent
             || Coordinator.Proposer.PendingPurgeCount > 0
+            || Coordinator.Proposer.MustReplaceOwner
             || !Coordinator.Proposer.Context.HandOvers.IsIdle
             || !Coordinator.Proposer.Context.LockWaits.IsIdle
             || Coordinator.Proposer.Context.Log is { IsIdle: false }

@@ -35,6 +35,9 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
     /// <summary>Gets the predicate that selects the writes whose replies may be dropped.</summary>
     public Predicate<PendingRequest> MayLoseReply { get; init; } = _ => true;
 
+    /// <summary>Gets the requests that the runner has submitted or is about to submit.</summary>
+    public List<PendingRequest> Requests { get; init; } = [];
+
     /// <summary>Gets a value indicating whether the runner has abandoned its work before the last phase ended.</summary>
     public bool HasStopped { get; private set; }
 
@@ -82,6 +85,7 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
                 request = new AbandonedRequest(request.Key, request.Operation, phases.Current.TimeoutMs);
                 delayMs = random.OneIn(2) ? NextStallMs() : 0;
             }
+            Requests.Add(request);
             if (delayMs > 0)
                 Schedule(delayMs, () => endpoint.Submit(request));
             else if (IsAlive)

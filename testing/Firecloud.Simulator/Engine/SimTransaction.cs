@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Checked = Firecloud.TestSupport.Checker;
@@ -24,6 +25,9 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
 
     /// <summary>Gets the result that the caller has received, or null if it has received none.</summary>
     public OperationResult? Result { get; private set; }
+
+    /// <summary>Gets the list that receives the transaction's requests.</summary>
+    public List<PendingRequest> Requests { get; } = [];
 
     /// <summary>Gets a value indicating whether the latest evaluation changed a key.</summary>
     public bool HasWrites { get; private set; }
@@ -63,7 +67,10 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
         foreach (var reads in isDone || CheckedReads.Count == 0 ? _earlierReads : _earlierReads.Append(_reads))
             yield return new([.. reads.Select(SimHistory.ToHistory)], Checked.Outcome.Done, _calledAt, reads[0].ReturnedAt);
         var outcome = isDone ? Checked.Outcome.Done : Checked.Outcome.Unknown;
-        yield return new([.. Steps.Select(SimHistory.ToHistory)], outcome, _calledAt, _returnedAt);
+        yield return new([.. Steps.Select(SimHistory.ToHistory)], outcome, _calledAt, _returnedAt)
+        {
+            GivenUpAt = Math.Max(Result is null ? _calledAt : _returnedAt, simulation.Lifetimes.GetGivenUpAt(Requests)),
+        };
     }
 
     public override string ToString() =>
@@ -77,6 +84,8 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
             return;
         (Result, _returnedAt) = (transaction.Result, simulation.Workload.NextTimestamp());
         simulation.Log?.Add($"{simulation.NowMs, 7} {this}");
+        if (Result is { Kind: ResultKind.Unknown })
+            simulation.Undo.OnUnknownOutcome(transaction.Keys[0].Key, endpoint);
     }
 
     private void Evaluate()

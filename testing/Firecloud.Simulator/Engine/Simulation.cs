@@ -46,6 +46,8 @@ internal sealed partial class Simulation
     private readonly PriorityQueue<SimEvent, ulong> _queue = new();
     private readonly Workload _workload;
     private readonly FaultInjector _faults;
+    private readonly OwnerFailures? _ownerFailures;
+    private readonly ClientDepartures? _departures;
     private ulong _eventSequence;
     private long _healedAtMs = -1;
     private int _maxEvents = MaxEvents;
@@ -70,6 +72,7 @@ internal sealed partial class Simulation
         if (mode is not null)
             Options = Options with { PreferredMode = mode.Value };
         Rules = rules ?? Rules.Protocol;
+        Lifetimes = new RequestLifetimes(this);
         Configuration = CreateConfiguration(Options);
         Limits = new CoordinatorLimits(Options.Gateway, Options.Proposer, Options.MaxGateways, Options.FrameSize);
         Cells = Options.Cells is { } cells ? new SimCells(this, cells) : null;
@@ -85,6 +88,9 @@ internal sealed partial class Simulation
             Endpoints[i] = i < NodeCount ? Nodes[i] : new SimClient(this, i, Cells?.GetGroup(i) ?? Group);
         _workload = new Workload(this);
         _faults = new FaultInjector(this);
+        _ownerFailures = Options.OwnerFailures is { } failures ? new OwnerFailures(this, failures, _faults) : null;
+        _departures = Options.ClientDepartureRounds > 0 ? new ClientDepartures(this, _faults) : null;
+        Undo = new UndoWorkload(this);
         Watcher = Options.HasWatcher && Cells is null ? new SimWatcher(this) : null;
         Ranges = Options.RangeReadRate > 0 ? new RangeWorkload(this) : null;
         Transactions = Options.TransactionRate > 0 || Options.HasGroups ? new TransactionWorkload(this) : null;
@@ -134,6 +140,8 @@ internal sealed partial class Simulation
     public SimNode[] Nodes { get; }
     public ISimEndpoint[] Endpoints { get; }
     public Workload Workload => _workload;
+    public UndoWorkload Undo { get; }
+    public RequestLifetimes Lifetimes { get; }
 
     /// <summary>Gets the simulated watcher, or null if the run has none.</summary>
     public SimWatcher? Watcher { get; }
@@ -182,6 +190,8 @@ internal sealed partial class Simulation
         {
             _workload.Start();
             _faults.Start();
+            _ownerFailures?.Start();
+            _departures?.Start();
             Cells?.Outage?.Start();
             Watcher?.ScheduleStep();
             Cells?.Operator.Start();
@@ -230,7 +240,11 @@ internal sealed partial class Simulation
         _workload.OnCallCompleted(call, result);
     }
 
-    public void OnReplicaRequest(SimNode sender, ReplicaRequest request) => _faults.MaybeInterruptCommit(sender, request);
+    public void OnReplicaRequest(SimNode sender, ReplicaRequest request)
+    {
+        _faults.MaybeInterruptCommit(sender, request);
+        _ownerFailures?.OnReplicaRequest(sender, request);
+    }
 
     public void ScheduleViewUpdates() => _faults.ScheduleViewUpdates();
 
@@ -437,7 +451,8 @@ internal sealed partial class Simulation
             case EventKind.UpdateView:
                 UpdateView(endpoint!);
                 break;
-            case EventKind.Heal when Cells?.Outage is { IsFinished: false }:
+            case EventKind.Heal when Cells?.Outage is { IsFinished: false } || _ownerFailures is { IsFinished: false }:
+            case EventKind.Heal when _departures is { IsFinished: false }:
                 Schedule(200, simEvent);
                 break;
             case EventKind.Heal when Network.StalledUntilMs > NowMs:

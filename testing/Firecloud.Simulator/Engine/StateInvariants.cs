@@ -41,7 +41,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// </summary>
     public Predicate<RequestId> IsLeaseRunning { get; init; } = _ => false;
 
-    /// <summary>Gets the request IDs of the writes that connections have tried to fence after an unknown outcome.</summary>
+    /// <summary>Gets the request IDs of the writes that connections or gateways have tried to fence.</summary>
     public HashSet<RequestId> FencedRequests { get; } = [];
 
     /// <summary>Gets the first invariant that was violated, or null if all invariants hold.</summary>

@@ -165,21 +165,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
     {
         keys ??= [.. simulation.Keys.OrderBy(_ => _random.Next()).Take(_random.Pick(1, 2, 2, 2, MaxKeys))];
         Operation[] operations = [.. keys.Select((_, i) => isReadOnly || (i > 0 && _random.OneIn(3)) ? Operation.Get : Choose())];
-        var context = GetContext(endpoint);
-        var machine = new Transaction(
-            context,
-            [.. keys.Select((key, i) => new TransactionKey(key, mayWrite: !operations[i].IsGet))],
-            timeoutMs,
-            context.CreatePriority((endpoint as SimNode)?.WallMs ?? simulation.WallMs)
-        )
-        {
-            NeedsSnapshot = _transactions.Count % 3 == 0,
-        };
-        var transaction = new SimTransaction(simulation, endpoint.Id, machine, operations);
-        _transactions.Add(transaction);
-        simulation.Log?.Add($"{simulation.NowMs, 7} {transaction} starts");
-        var phases = transaction.Run().Select(TrackSlot).GetEnumerator();
-        Start(new SimPhaseRunner(simulation, endpoint, phases, stopRate) { Finished = () => finished(transaction) });
+        Start(endpoint, [.. keys.Zip(operations)], timeoutMs, stopRate, finished);
 
         // An operation inside a transaction cannot refer to a version.
         Operation Choose() =>
@@ -187,6 +173,38 @@ internal sealed class TransactionWorkload(Simulation simulation)
                 is { IsGet: false, Kind: not OperationKind.CompareVersionAndSet } write
                 ? write
                 : Operation.Put(simulation.Workload.NewValue());
+    }
+
+    /// <summary>Starts a transaction that runs the given operations, which must have distinct keys.</summary>
+    public void Start(
+        ISimEndpoint endpoint,
+        (Key Key, Operation Operation)[] steps,
+        int timeoutMs,
+        double stopRate = 0,
+        Action<SimTransaction>? finished = null
+    )
+    {
+        var context = GetContext(endpoint);
+        var machine = new Transaction(
+            context,
+            [.. steps.Select(step => new TransactionKey(step.Key, mayWrite: !step.Operation.IsGet))],
+            timeoutMs,
+            context.CreatePriority((endpoint as SimNode)?.WallMs ?? simulation.WallMs)
+        )
+        {
+            NeedsSnapshot = _transactions.Count % 3 == 0,
+        };
+        var transaction = new SimTransaction(simulation, endpoint.Id, machine, [.. steps.Select(step => step.Operation)]);
+        _transactions.Add(transaction);
+        simulation.Log?.Add($"{simulation.NowMs, 7} {transaction} starts");
+        var phases = transaction.Run().Select(TrackSlot).GetEnumerator();
+        Start(
+            new SimPhaseRunner(simulation, endpoint, phases, stopRate)
+            {
+                Finished = () => finished?.Invoke(transaction),
+                Requests = transaction.Requests,
+            }
+        );
     }
 
     /// <summary>

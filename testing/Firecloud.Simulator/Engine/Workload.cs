@@ -3,6 +3,7 @@
 // Values are numbers that lie far apart, so that every value can be incremented and an incremented value still identifies the
 // original write.
 using System.Text;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Simulator.Options;
 
@@ -46,6 +47,32 @@ internal sealed class Workload(Simulation simulation)
         if (ChooseEndpoint() is { } endpoint)
             Call(endpoint);
         ScheduleNextCall();
+    }
+
+    /// <summary>Submits the given operation.</summary>
+    public void Call(int endpoint, Key key, Operation operation, int timeoutMs) =>
+        Submit(new ClientOperation(_operations.Count, endpoint, key, operation), endpoint, timeoutMs, null);
+
+    /// <summary>Adds an operation to the history that its client has sent, but that no gateway has received yet.</summary>
+    public ClientOperation Begin(int endpoint, Key key, Operation operation)
+    {
+        var clientOperation = new ClientOperation(_operations.Count, endpoint, key, operation) { CalledAt = NextTimestamp() };
+        _operations.Add(clientOperation);
+        return clientOperation;
+    }
+
+    /// <summary>Submits the operation of a client in another process, which cannot cancel it.</summary>
+    public void SubmitFor(IRemoteClient client, ClientOperation clientOperation, int timeoutMs) =>
+        Submit(clientOperation, clientOperation.Endpoint, timeoutMs, null, new Flow("remote") { Client = client });
+
+    /// <summary>Makes a client give up an operation that has no result yet, without telling the gateway.</summary>
+    public void Leave(ClientOperation clientOperation)
+    {
+        if (clientOperation.HasReturned)
+            return;
+        clientOperation.Result = OperationResult.Unknown("The client has left.");
+        clientOperation.ReturnedAt = NextTimestamp();
+        clientOperation.HasClientLeft = true;
     }
 
     /// <summary>Submits an operation that was scheduled to verify liveness after the cluster healed.</summary>
@@ -113,7 +140,12 @@ internal sealed class Workload(Simulation simulation)
     public SimCall? FindInFlightCall() => _calls.Find(c => !c.IsDone);
 
     /// <summary>Discards the in-flight calls of a crashed endpoint, because they will never complete.</summary>
-    public void OnEndpointCrashed(int endpoint) => _calls.RemoveAll(c => c.Endpoint == endpoint && !c.IsDone);
+    public void OnEndpointCrashed(int endpoint)
+    {
+        foreach (var call in _calls.Where(c => c.Endpoint == endpoint && !c.IsDone && !c.Operation.IsRead))
+            simulation.Undo.OnUnknownOutcome(call.Key, endpoint);
+        _calls.RemoveAll(c => c.Endpoint == endpoint && !c.IsDone);
+    }
 
     /// <summary>
     /// Handles the removal of a node from the cluster. Its pending operations are no longer required to complete.
@@ -129,6 +161,9 @@ internal sealed class Workload(Simulation simulation)
     public void OnCallCompleted(SimCall call, in OperationResult result)
     {
         var clientOperation = call.ClientOperation;
+        // No client receives this refusal, but the checker must still verify that the write has no effect.
+        if (clientOperation.HasClientLeft && result.Kind == ResultKind.Refused)
+            clientOperation.Result = result;
         if (clientOperation.HasReturned)
             return;
         // If a request was submitted at several nodes, ignore every result except success, because another node may still execute
@@ -160,6 +195,8 @@ internal sealed class Workload(Simulation simulation)
                 triesLeft
             );
         }
+        if (result.Kind == ResultKind.Unknown)
+            simulation.Undo.OnUnknownOutcome(call.Key, call.Endpoint);
         if (!result.Version.IsNone)
             _versions.Add(result.Version);
         if (result.Value is not null)
@@ -204,7 +241,8 @@ internal sealed class Workload(Simulation simulation)
         ClientOperation clientOperation,
         int endpoint,
         int timeout,
-        (RequestId Id, RecordVersion Floor)? sharedRequest
+        (RequestId Id, RecordVersion Floor)? sharedRequest,
+        Flow? flow = null
     )
     {
         if (_operations.Count == clientOperation.Number)
@@ -215,7 +253,11 @@ internal sealed class Workload(Simulation simulation)
         }
         if (!simulation.Endpoints[endpoint].IsUp)
             return;
-        var call = new SimCall(simulation, clientOperation, endpoint, timeout) { RetryOf = sharedRequest };
+        var call = new SimCall(simulation, clientOperation, endpoint, timeout)
+        {
+            RetryOf = sharedRequest,
+            Flow = flow ?? Flow.Local,
+        };
         _calls.Add(call);
         clientOperation.AddSubmission(call);
         simulation.Log?.Add($"{simulation.NowMs, 7} {clientOperation} submitted at {endpoint}");

@@ -47,7 +47,10 @@ internal static class CellLogMutants
             "CommitIgnoresReadsOfOtherCells",
             "A logged commit does not validate a key that it has read in another cell.",
             CellLogSwarms.StaleMaps,
-            new Patch("[||]if (FindUnchanged(owner, key, version)", "if (!owner.LogsCommits) continue;")
+            new Patch(
+                "[||]if (FindUnchanged(owner, key, version) is not { } state) return false;",
+                "if (!owner.LogsCommits) continue;"
+            )
         ),
         PatchedMutants.Create(
             "OverdueSlotsOnlyInCellZero",

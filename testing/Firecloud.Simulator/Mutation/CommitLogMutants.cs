@@ -19,7 +19,7 @@ internal static class CommitLogMutants
         Create(
             "CommitIgnoresReads",
             "A commit does not validate its read versions.",
-            new Patch("[|context.Rules.Transactions.PassesCheck(state.Latest!, readVersion)|]", "true"),
+            new Patch("[|context.Rules.Transactions.PassesCheck(state.LastChange, readVersion)|]", "true"),
             "Commit_fails_if_a_read_key_has_changed"
         ),
         Create(
@@ -109,13 +109,13 @@ internal static class CommitLogMutants
         Create(
             "NoReplay",
             "A new owner does not apply the writes in the log.",
-            new Patch("logged is not null && [|newest.Modified < logged.Version|]", "false"),
+            new Patch("logged is not null && [|selected.Modified < logged.Version|]", "false"),
             "New_owner_replays_a_commit_and_responds_to_its_retry"
         ),
         Create(
             "ReplayOverLaterWrite",
             "A replay overwrites a later write.",
-            new Patch("[|newest.Modified < logged.Version|]) Load(state, logged", "true"),
+            new Patch("[|selected.Modified < logged.Version|]) Load(state, logged", "true"),
             "Replay_keeps_a_later_write"
         ),
         Create(

@@ -129,6 +129,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. TransactionMutants.All.Select(WithReplicatedLocks),
         .. PatchedMutants.Transactions.Select(WithReplicatedLocks),
         .. CommitLogMutants.All,
+        .. SettlementMutants.All,
         .. PatchedMutants.Groups,
         .. GroupMutants.All,
         .. SnapshotReadMutants.All,

@@ -22,6 +22,24 @@ internal static class PatchedMutants
             )
         ),
         Create(
+            "RunWriteOfDepartedClient",
+            "A resumed node starts the write of a client that has left during the pause.",
+            LateWriteSwarms.DepartedClients,
+            new Patch("Interruption(awakeUntilMs - ThresholdMs, nowMs) : [|_pause|]", "null")
+        ),
+        Create(
+            "RetryAfterOutage",
+            "A node retries the write of a client that may have left while the node had no quorum.",
+            LateWriteSwarms.DepartedClients,
+            new Patch("[|receivedMs <= Volatile.Read(ref _cutOffMs)|]", "false")
+        ),
+        Create(
+            "ExecuteRetransmittedWrite",
+            "An owner executes a write that a returning gateway has given up, without asking for it again.",
+            LateWriteSwarms.DepartedClients,
+            new Patch("if ([|!gateway.MayHaveAbandoned(request)|])", "true")
+        ),
+        Create(
             "DeltaOnWrongBase",
             "A replica applies a delta to whichever version of the base it has.",
             TreeSwarms.AllFaults,
@@ -32,7 +50,7 @@ internal static class PatchedMutants
             "UseStaleIncarnationRecords",
             "A read uses the record of a member that has since lost its state.",
             Swarms.StaleOwners,
-            new Patch("[|Tally.GetCountedMembers(votes, rules)|]) { var order", "Tally.Responded"),
+            new Patch("GetNewest([|Tally.GetCountedMembers(votes, rules)|])", "Tally.Responded"),
             new Patch("[|Tally.GetCountedMembers(votes, rules)|]) watermark =", "Tally.Responded")
         ) with
         {
@@ -77,7 +95,7 @@ internal static class PatchedMutants
             "GetWithoutConfirm",
             "An owner serves a get without confirming its ballot.",
             Swarms.StaleOwners,
-            new Patch("[||]var deferred = new DeferredReply(", "confirmed = true;")
+            new Patch("[||]deferred.State.DeferredReplies.Add(deferred);", "deferred.IsConfirmed = true;")
         ),
         Create(
             "GetJoinsEarlierConfirm",
@@ -97,7 +115,7 @@ internal static class PatchedMutants
             "PrepareWithoutWriteBack",
             "An owner treats the newest version of a Prepare as chosen.",
             Swarms.StaleOwners,
-            new Patch("isDecided = [|call.IsAcceptedByQuorum(votes, newest.Version, rules)|]", "true")
+            new Patch("isDecided = [|call.IsAcceptedByQuorum(votes, newestVersion, rules)|]", "true")
         ),
         Create(
             "ReadWithoutQuorumAgreement",

@@ -90,6 +90,15 @@ internal sealed record SimOptions
     /// <summary>Gets the options for collections that are stored as B-trees, or null if the run uses no collections.</summary>
     public TreeOptions? Trees { get; init; }
 
+    /// <summary>Gets the options for owners that fail in rounds while they write, or null if there are none.</summary>
+    public OwnerFailureOptions? OwnerFailures { get; init; }
+
+    /// <summary>Gets the number of pauses and partitions during which a client leaves its node.</summary>
+    public int ClientDepartureRounds { get; init; }
+
+    /// <summary>Gets a value indicating whether at most one member at a time is missing, slow or behind.</summary>
+    public bool FailsOneMemberAtATime => OwnerFailures is { AreOnlyFaults: true };
+
     public int Shards { get; init; } = 1;
     public int Keys { get; init; } = 1;
     public int Clients { get; init; }
@@ -116,6 +125,9 @@ internal sealed record SimOptions
 
     /// <summary>Gets the fraction of calls that the client submits at several nodes with the same request ID.</summary>
     public double ResubmitRate { get; init; }
+
+    /// <summary>Gets the fraction of unknown writes that the client undoes or checks at another endpoint.</summary>
+    public double UndoRate { get; init; }
 
     public int MaxDelayMs { get; init; } = 5;
     public int MaxLocalDelayMs { get; init; }
@@ -352,6 +364,7 @@ internal sealed record SimOptions
             EndpointAffinity = Draw(nameof(EndpointAffinity)).Pick(0, 0, 0.5, 0.9),
             MeanTimeoutMs = Draw("HasTimeouts").OneIn(4) ? Draw(nameof(MeanTimeoutMs)).Next(50, 1500) : 0,
             ResubmitRate = Draw(nameof(ResubmitRate)).OneIn(8) ? 0.5 : 0,
+            UndoRate = Draw(nameof(UndoRate)).OneIn(3) ? 0.7 : 0,
             MaxDelayMs = Draw(nameof(MaxDelayMs)).Pick(2, 10, 40),
             MaxLocalDelayMs = Draw(nameof(MaxLocalDelayMs)).Pick(0, 0, 2, 20),
             LossRate = Draw(nameof(LossRate)).Pick(0, 0.02, 0.05, 0.15),
@@ -418,6 +431,8 @@ internal sealed record SimOptions
                 MaxBatches = maxBatches,
                 LogSlots = Draw(nameof(Proposer.LogSlots)).Pick(1, 2, 4, LogSlots.Count),
                 HandOverTimeoutMs = Gateway.AttemptTimeoutMs / 2,
+                ExaminationsBeforeAgreement = Draw(nameof(Proposer.ExaminationsBeforeAgreement)).Pick(1, 1, 64),
+                TakeoverDelayMs = Gateway.AttemptTimeoutMs / 3,
                 MaxDedupEntries = Draw(nameof(Proposer.MaxDedupEntries)).Pick(0, 8, PackedDedupList.MaxEntries),
                 AcceptDelayMs = Draw(nameof(Proposer.AcceptDelayMs)).Pick(0, 0, 0, 10),
                 ThrottleAfterMs = Draw(nameof(Proposer.ThrottleAfterMs)).Pick(0, 500),
@@ -440,12 +455,12 @@ internal sealed record SimOptions
     // The compiler-generated ToString would not print the contents of the arrays.
     public override string ToString() =>
         $"votes={string.Join(',', Votes)} shards={Shards} keys={Keys} hot={HotKeyShare} clients={Clients} operations={Operations}/{MeanCallIntervalMs} ms "
-        + $"weights={string.Join(',', Weights)} affinity={EndpointAffinity} timeout={MeanTimeoutMs} resubmit={ResubmitRate}\n  "
+        + $"weights={string.Join(',', Weights)} affinity={EndpointAffinity} timeout={MeanTimeoutMs} resubmit={ResubmitRate} undo={UndoRate}\n  "
         + $"delay={MaxDelayMs} local={MaxLocalDelayMs} loss={LossRate} duplicates={DuplicateRate} late={ExtraDelayRate:f3}/{MaxExtraDelayMs} ms fifo={Fifo} "
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
         + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
         + $"commitFaults={CommitFaultRate} mode={PreferredMode} hints={DrawsHints} reads={ReadOnlyBatchRate} unordered={UnorderedRate} "
         + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} {Trees} "
-        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} {Stream} pass={MinRecordsForRepairPass} {Cells}";
+        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} {Stream} pass={MinRecordsForRepairPass} {Cells} {OwnerFailures} departures={ClientDepartureRounds}";
 }

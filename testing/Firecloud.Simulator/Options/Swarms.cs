@@ -512,6 +512,7 @@ internal static class Swarms
             .. MoveSwarms.All,
             .. BackupSwarms.All,
             .. CellLogSwarms.All,
+            .. LateWriteSwarms.All,
         ];
 
     /// <summary>Returns the swarm that a seed uses by default. Consecutive seeds cycle through all swarms.</summary>

@@ -76,7 +76,7 @@ internal static class TreeSwarms
             Proposer = options.Proposer,
         };
 
-    private static SimOptions WithTrees(SimOptions options, SimRandom r, double backupRate)
+    public static SimOptions WithTrees(SimOptions options, SimRandom r, double backupRate)
     {
         var type = r.Pick(ValueKind.List, ValueKind.List, ValueKind.Hash, ValueKind.Set, ValueKind.SortedSet);
         var limits = new SizeLimits(MaxKeyBytes: 100, MaxValueBytes: r.Pick(128, 128, 256));

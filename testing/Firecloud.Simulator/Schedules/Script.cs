@@ -294,7 +294,8 @@ internal sealed class Script
             return;
         if (reply.Status == ReplyStatus.BallotMismatch && reply.Attempt == request.Attempt)
         {
-            Send(clientOperation, request with { FirstAttemptBallot = reply.Ballot }, node, null, null);
+            var resent = request.Attempt == 1 ? request with { FirstAttemptBallot = reply.Ballot } : request;
+            Send(clientOperation, resent, node, null, null);
         }
         if (reply.Status != ReplyStatus.Done)
             return;
@@ -322,6 +323,9 @@ internal sealed class Script
         /// Reports a ballot to the node's coordinator, so that the coordinator's next ballot is higher than the given one.
         /// </summary>
         public void ObserveBallot(Ballot ballot) => Node.Coordinator!.Proposer.ObserveBallot(0, ballot);
+
+        /// <summary>Makes the node regard only the given members as reachable, so that it waits for no other quorum.</summary>
+        public void Reaches(MemberSet members) => Node.SetView(members);
 
         /// <summary>Sets the error of the node's wall clock, in milliseconds.</summary>
         public void SetClockError(long errorMs) => Node.ClockErrorMs = errorMs;

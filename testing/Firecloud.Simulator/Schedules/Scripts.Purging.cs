@@ -27,9 +27,7 @@ internal static partial class Scripts
         s.At(1).LoseState();
         s.Deliver(PacketFilters.IsRecoveryMessage);
         s.Deliver(late);
-        s.At(2).ObserveBallot(s.At(0).Promised);
-        s.Call(2, Operation.Get);
-        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
+        GetThroughNode1(s);
     }
 
     // A delayed Accept for a put reaches node 1 after the key's tombstone was purged. Node 1 must reject the put, because its
@@ -43,9 +41,7 @@ internal static partial class Scripts
         s.Call(3, Operation.Delete());
         s.DeliverAll();
         s.Deliver(late);
-        s.At(2).ObserveBallot(s.At(0).Promised);
-        s.Call(2, Operation.Get);
-        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
+        GetThroughNode1(s);
     }
 
     // A delayed read repair reaches node 1 after the key's tombstone was purged.
@@ -61,9 +57,14 @@ internal static partial class Scripts
         s.Call(3, Operation.Delete());
         s.DeliverAll();
         s.Deliver(late);
-        s.At(2).ObserveBallot(s.At(0).Promised);
-        s.Call(2, Operation.Get);
-        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
+        GetThroughNode1(s);
+    }
+
+    // Every quorum of the reader contains node 1, so the get returns any record that this node has stored.
+    private static void GetThroughNode1(Script s)
+    {
+        s.At(2).Reaches([1, 2, 3]);
+        TakeOver(s, 2, Operation.Get, nodes: [1, 2, 3]);
     }
 
     // The Accept requests of two writes to one key are delayed while another key is deleted and its tombstone is purged. The

@@ -175,7 +175,8 @@ internal static partial class Scripts
         s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
         s.Call(1, Put(303));
         s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
-        s.Drop(p => p.From != 3); // Node 3's takeover stays in transit.
+        s.Drop(p => p.From != 3); // Node 3's takeover has stayed in transit.
+        s.DeliverAll();
         s.DeliverAttempt(put, 3, attempt: 1, ballot);
         s.DeliverAll();
         s.Read(0);

@@ -150,6 +150,7 @@ internal static partial class Scripts
         s.Deliver(p => p.IsBetween(3)); // The increment reaches only node 3's local replica.
         s.Drop(_ => true);
         s.At(1).ObserveBallot(s.At(0).Promised);
+        s.At(1).Reaches([1, 2, 3]);
         for (var i = 1; i <= 4; i++)
         {
             s.Call(1, GetAndPut(1000 * i));

@@ -1,6 +1,10 @@
+using Akka.Actor;
+using Firecloud.Actors.Replica;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.TestSupport.Clusters;
 
@@ -22,6 +26,35 @@ internal static class Settling
     /// <inheritdoc cref="UntilSettledAsync(InProcessCluster, FirecloudClient)"/>
     public static Task UntilSettledAsync(this ProcessCluster cluster) =>
         UntilSettledAsync(cluster.RunningNodes.Select(node => cluster.UntilAsync(node, IsSettled)), cluster.Client);
+
+    /// <summary>Waits until all running nodes store the same values. No client may write meanwhile.</summary>
+    public static Task UntilReplicasAgreeAsync(this InProcessCluster cluster) =>
+        Polling.UntilAsync(
+            async () =>
+            {
+                var stores = await Task.WhenAll(cluster.RunningNodes.Select(node => ListValuesAsync(cluster, node)));
+                return stores.All(store => store is not null && stores[0] is { } first && store.SequenceEqual(first));
+            },
+            "The replicas store different values."
+        );
+
+    // Returns null if the store has failed. Tombstones are omitted, because a replica without the key may never copy one.
+    private static Task<(Key, RecordVersion)[]?> ListValuesAsync(InProcessCluster cluster, int node)
+    {
+        var completion = new TaskCompletionSource<(Key, RecordVersion)[]?>(TaskCreationOptions.RunContinuationsAsynchronously);
+        (Key, RecordVersion)[]? values = null;
+        var query = new StoreQuery(store => values = ListValues(store), IsBulk: false, _ => completion.SetResult(values));
+        cluster.System(node).ActorSelection("/user/firecloud/replica").Tell(query, ActorRefs.NoSender);
+        return completion.Task.WaitAsync(Polling.Timeout);
+    }
+
+    private static (Key, RecordVersion)[] ListValues(IRecordStore store) =>
+        [
+            .. store
+                .GetRange(KeyInterval.All, isReverse: false, int.MaxValue)
+                .Where(each => each.Stored.Record.Value is not null)
+                .Select(each => (each.Key, each.Stored.Record.Version)),
+        ];
 
     private static bool IsSettled(NodeStatus status) => status is { Serving: true, Change: null } && AllVote(status);
 

@@ -31,7 +31,7 @@ internal static class LockCommands
             4,
             "name holder milliseconds",
             "Extends a lock to the given duration from now, if the given holder owns it. Returns the unchanged fencing token, or null if the holder does not own the lock. "
-                + "Use this command after an UNKNOWN error to find out whether the lock was acquired.",
+                + "After an UNKNOWN error of FIRECLOUD.LOCK, this command settles whether the lock was acquired.",
             call => AcquireOrRenew(call, LockOperations.Renew(call[2]))
         ),
         CreateSpec(

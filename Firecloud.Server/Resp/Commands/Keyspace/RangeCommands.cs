@@ -50,7 +50,7 @@ internal static class RangeCommands
             Group = "server",
             IsAlwaysAudited = true,
             Summary =
-                "Deletes the keys of the selected database that the user may write. The deletion continues if the client disconnects.",
+                "Deletes the keys of the selected database that the user may write. The deletion continues if the client disconnects, unless a failure then delays it.",
             Atomicity = DeletionAtomicity,
             Differences = "In database 0, the command requires the same rights and setting as FLUSHALL. In Redis, it is atomic.",
             // A client can time out on a large cache, and must not leave it partly cleared.

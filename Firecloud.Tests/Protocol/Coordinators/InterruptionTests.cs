@@ -1,0 +1,197 @@
+using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol.Coordinators;
+
+/// <summary>Tests what a coordinator that owns no shard does with writes after a process pause or a loss of the quorum.</summary>
+public class InterruptionTests
+{
+    private const int Self = 2;
+    private const int ShortMs = 400;
+    private const int LongMs = 1000;
+
+    private static readonly Ballot OwnerBallot = new(1, 1, 0, 100);
+
+    private readonly Coordinator _node;
+    private long _nowMs = 100_000;
+    private ulong _serial;
+
+    public InterruptionTests()
+    {
+        var gateway = GatewayHarness.Limits with { AttemptTimeoutMs = 10_000, QuorumGraceMs = 300 };
+        var limits = new CoordinatorLimits(gateway, OwnerHarness.ProductionLimits, MaxGateways: 100, FrameSize: 48 * 1024);
+        _node = new Coordinator(Make.Configuration(), Self, 102, limits, new Random(1)) { IsReady = true };
+        Run(50);
+        SetUsable(Make.Configuration().Votes.AllMembers);
+        _node.Gateway.OnAnnouncement(0, new Announcement(Make.Key.Shard(Make.Configuration().Shards), OwnerBallot, default));
+    }
+
+    [Theory]
+    [InlineData(ShortMs, true, true)]
+    [InlineData(LongMs, false, true)]
+    [InlineData(LongMs, true, false)]
+    public void Write_that_is_submitted_after_a_pause_starts_unless_its_client_has_left(int pauseMs, bool hasClosed, bool starts)
+    {
+        var client = new Client(this) { HasClosed = hasClosed };
+        Pause(pauseMs);
+        var call = Submit(client);
+        Assert.Equal(starts ? 1 : 0, TakeRequests().Count);
+        Assert.Equal(!starts, call.Task is { IsCompleted: true } && GatewayHarness.GetResult(call).Kind == ResultKind.Refused);
+    }
+
+    [Fact]
+    public void Fence_replaces_a_queued_attempt_when_the_client_leaves_during_a_pause()
+    {
+        var client = new Client(this);
+        var call = Submit(client);
+        client.HasClosed = true;
+        Pause(LongMs);
+        var fence = Assert.Single(TakeRequests());
+        Assert.Equal((true, 2), (fence.Operation.IsFence, fence.Attempt));
+
+        var reply = new Reply
+        {
+            Id = fence.Id,
+            Attempt = 2,
+            Status = ReplyStatus.Done,
+            IsOutcomeRecorded = true,
+        };
+        _node.Gateway.OnReply(0, reply);
+        Assert.Equal(ResultKind.Unknown, GatewayHarness.GetResult(call).Kind);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Fenced_update_of_a_version_has_a_definite_result(bool wasApplied)
+    {
+        var client = new Client(this);
+        var update = new Update { If = UpdateCondition.VersionEquals, Change = UpdateChange.Set };
+        var call = Submit(client, Operation.FromUpdate(update, [1]));
+        Assert.Single(TakeRequests());
+        client.HasClosed = true;
+        Pause(LongMs);
+        var fence = Assert.Single(TakeRequests());
+        Assert.False(fence.Operation.Decide(Firecloud.Protocol.Model.Record.None).Writes);
+
+        var reply = new Reply
+        {
+            Id = fence.Id,
+            Attempt = 2,
+            Status = ReplyStatus.Done,
+            Outcome = wasApplied ? Outcome.Applied : Outcome.NotMatched,
+            IsOutcomeRecorded = true,
+        };
+        _node.Gateway.OnReply(0, reply);
+
+        Assert.Equal(wasApplied ? ResultKind.Done : ResultKind.Refused, GatewayHarness.GetResult(call).Kind);
+    }
+
+    [Theory]
+    [InlineData(ShortMs, true, false)]
+    [InlineData(LongMs, false, false)]
+    [InlineData(LongMs, true, true)]
+    public void Retry_is_a_fence_only_after_a_long_outage_and_for_a_remote_client(int outageMs, bool isRemote, bool isFence)
+    {
+        var call = Submit(isRemote ? new Client(this) : null);
+        Assert.Single(TakeRequests());
+        SetUsable([Self]);
+        Run(outageMs);
+        SetUsable(Make.Configuration().Votes.AllMembers);
+        Assert.Equal(isFence, Assert.Single(Run(200)).Operation.IsFence);
+        Assert.False(call.Task.IsCompleted);
+    }
+
+    [Theory]
+    [InlineData(ShortMs, true, false)]
+    [InlineData(LongMs, false, false)]
+    [InlineData(LongMs, true, true)]
+    public void Write_that_waits_for_a_slow_owner_is_fenced_if_its_client_has_closed(int waitMs, bool hasClosed, bool isFenced)
+    {
+        Submit(new Client(this) { HasClosed = hasClosed });
+        Assert.Single(TakeRequests());
+        Assert.Equal(isFenced, Run(waitMs).Exists(request => request.Operation.IsFence));
+    }
+
+    [Fact]
+    public void Canceled_write_is_not_sent_from_the_outbox()
+    {
+        _node.Gateway.Cancel(Submit(client: null));
+        Assert.Empty(TakeRequests());
+    }
+
+    [Theory]
+    [InlineData(ShortMs, 1, true)]
+    [InlineData(LongMs, 1, false)]
+    [InlineData(LongMs, 2, false)]
+    public void Remote_write_is_forwarded_after_a_long_pause_only_if_it_is_repeated(int pauseMs, int attempt, bool isForwarded)
+    {
+        var write = new Request(new(55, 1), Make.Key, Make.Put("a"), attempt, OwnerBallot, default, RequestMode.Forward);
+        Pause(pauseMs);
+        Assert.Equal(isForwarded, IsForwarded(write));
+        if (!isForwarded)
+            Assert.True(IsForwarded(write));
+        Assert.True(IsForwarded(write with { Id = new(55, 2) }));
+    }
+
+    private bool IsForwarded(Request request)
+    {
+        _serial++;
+        _node.TryHandle(new RequestBatch(55, _serial, [request]), new ReplyTarget("client"));
+        return TakeRequests().Count > 0;
+    }
+
+    private PendingCall Submit(Client? client, Operation? operation = null)
+    {
+        var call = new PendingCall(Make.Key, operation ?? Make.Put("a"), 60_000) { Flow = new Flow("user") { Client = client } };
+        _node.Submit(call);
+        return call;
+    }
+
+    private void SetUsable(MemberSet members) =>
+        _node.SetView(new CoordinatorView(members, [], [], [], [], [], ReserveBudget.AllUnlimited));
+
+    private void Pause(int durationMs)
+    {
+        _nowMs += durationMs;
+        _node.Wake(_nowMs);
+    }
+
+    private List<Request> Run(int durationMs)
+    {
+        List<Request> sent = [];
+        for (var endMs = _nowMs + durationMs; _nowMs < endMs; )
+        {
+            Pause(50);
+            _node.OnTick(_nowMs);
+            sent.AddRange(TakeRequests());
+        }
+        return sent;
+    }
+
+    private List<Request> TakeRequests() =>
+        [.. _node.Flush().Select(message => message.Body).OfType<RequestBatch>().SelectMany(batch => batch.Requests)];
+
+    private sealed class Client(InterruptionTests test) : IRemoteClient
+    {
+        private readonly long _receivedMs = test._nowMs;
+
+        public bool HasClosed { get; set; }
+
+        public bool HasLeft { get; private set; }
+
+        public void OnDelayed() => HasLeft = HasClosed;
+
+        public bool MayHaveLeft()
+        {
+            var interruptions = test._node.Interruptions;
+            var wasPaused = interruptions.GetPause(test._nowMs) is not null;
+            return HasLeft || interruptions.HasWaitedThroughOutage(_receivedMs) || (wasPaused && HasClosed);
+        }
+    }
+}
