@@ -28,6 +28,15 @@ public class EnduranceTests
     }
 
     [Fact]
+    public void Data_set_checker_rejects_an_unknown_write_after_a_later_write_has_completed()
+    {
+        var checker = new DataSetChecker(1);
+        checker.EndWrite(0, checker.BeginWrite(), Outcome.Unknown);
+        checker.EndWrite(0, checker.BeginWrite(), Outcome.Done);
+        Assert.NotNull(checker.CheckRead(0, GetValue(0, 1)));
+    }
+
+    [Fact]
     public async Task Data_set_checker_finds_a_missing_a_repeated_and_a_stale_key_in_a_scan()
     {
         var checker = new DataSetChecker(2);

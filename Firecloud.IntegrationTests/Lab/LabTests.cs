@@ -16,7 +16,7 @@ namespace Firecloud.IntegrationTests.Lab;
 [Trait("Category", "Extended")]
 public sealed class ShortLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 0.5);
 
-/// <summary>Runs four fault-injection scenarios for their full duration.</summary>
+/// <summary>Runs several fault-injection scenarios for their full duration.</summary>
 [Collection("Exclusive"), Trait("Category", "Soak")]
 public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 1)
 {
@@ -44,6 +44,11 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
     [ConditionalFact(Needs.NetworkNamespaces)]
     public async Task Watchers_receive_every_change_during_a_sequence_of_faults() =>
         Assert.True((await RunScenarioAsync("watch")).WatchEvents > 0);
+
+    [ConditionalTheory(Needs.NetworkNamespaces)]
+    [InlineData("late-after-pause"), InlineData("late-after-partition")]
+    public async Task Abandoned_write_does_not_take_effect_when_the_master_returns(string scenario) =>
+        Assert.True((await RunScenarioAsync(scenario)).AbandonedWrites > 0);
 
     [ConditionalFact(Needs.NetworkNamespaces)]
     public async Task Cleanup_removes_the_processes_and_network_devices_left_by_a_killed_test_run()

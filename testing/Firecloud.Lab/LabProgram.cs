@@ -180,6 +180,7 @@ internal static class LabProgram
             );
             var gap = result.Worst(c => Math.Max(c.FaultGapMs ?? 0, c.HealedGapMs ?? 0));
             var locked = result.LockAcquisitions > 0 ? $", {result.LockAcquisitions} lock acquisitions" : "";
+            var abandoned = result.AbandonedWrites > 0 ? $", {result.AbandonedWrites} abandoned writes" : "";
             var watched =
                 result.WatchEvents > 0
                     ? $", watchers received {result.WatchEvents} changes and {result.WatchGaps} gap events"
@@ -189,7 +190,7 @@ internal static class LabProgram
             Console.WriteLine(
                 string.Create(
                     CultureInfo.InvariantCulture,
-                    $"{scenario.Name, -24} {result.Verdict}; longest gap {gap?.Ms:0} ms ({gap?.Client}), {result.Operations} operations{locked}{watched}{bank}{health}"
+                    $"{scenario.Name, -24} {result.Verdict}; longest gap {gap?.Ms:0} ms ({gap?.Client}), {result.Operations} operations{abandoned}{locked}{watched}{bank}{health}"
                 )
             );
         }

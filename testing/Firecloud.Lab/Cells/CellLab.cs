@@ -148,9 +148,16 @@ internal sealed class CellLab
             OperationTimeout
         );
         (bank.OperationInterval, bank.BackupInterval) = (8 * OperationInterval, TimeSpan.FromSeconds(8));
-        // The ledger is created last, because it must stop before the bank and the load dispose the shared client.
+        // The next two are created last, because they must stop before the bank and the load dispose the shared client.
         await using var ledger = new Ledger(library);
         await ledger.StartAsync(OperationTimeout);
+        await using var undo = new UndoLoad(
+            [.. scenario.RedisNodes.Select(Func<ILabClient> (node) => () => Connect(node))],
+            library,
+            "undone/",
+            10 * OperationInterval,
+            seed
+        );
         load.Start();
         bank.Start(seed);
         await Task.Delay(WarmUp, cells.Stop);
@@ -180,11 +187,13 @@ internal sealed class CellLab
         (bank.OperationInterval, bank.BackupInterval) = (OperationInterval, OperationInterval);
         await cells.UntilAsync(() => "The bank completed too few operations.", () => Task.FromResult(bank.HasEnoughLoad));
         var (acquisitions, lockViolations) = await locks.StopAsync();
+        var lateWrite = await undo.StopAsync(Strictness.Writes);
         var lost = await ledger.StopAsync();
         var bankCheck = await bank.StopAsync();
         var check = LinearizabilityChecker.Check(load.History);
         string[] failures =
         [
+            .. lateWrite is null ? (string[])[] : [lateWrite],
             .. lockViolations,
             .. bankCheck.Problems,
             .. lab.Redis.Violations,

@@ -19,7 +19,6 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
     private const int Keys = 12;
     private const int Counters = 3;
 
-    private readonly HistoryRecorder _recorder = new();
     private readonly ConcurrentQueue<Sample> _samples = new();
     private readonly CancellationTokenSource _stop = new();
     private readonly long _start = Stopwatch.GetTimestamp();
@@ -32,13 +31,15 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
     /// <summary>Gets the time between the starts of two operations of a client.</summary>
     public TimeSpan OperationInterval { get; init; } = TimeSpan.FromMilliseconds(5);
 
+    public HistoryRecorder Recorder { get; init; } = new();
+
     /// <summary>Gets the function that maps a client index and a key name to the key that the client uses.</summary>
     public Func<int, string, string> MapKey { get; init; } = (_, name) => name;
 
     /// <summary>Gets the time since the start of the scenario, in microseconds.</summary>
     public long NowUs => RawUs - Volatile.Read(ref _scenarioStartUs);
 
-    public IReadOnlyList<Operation> History => _recorder.ToHistory();
+    public IReadOnlyList<Operation> History => Recorder.ToHistory();
 
     /// <summary>Gets the samples of all completed operations, ordered by completion time.</summary>
     public IReadOnlyList<Sample> Samples =>
@@ -88,11 +89,11 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
         for (var i = 0; !_stop.IsCancellationRequested; i++)
         {
             var operation = NextOperation(clientIndex, i, random, knownVersions);
-            var call = _recorder.Call(operation);
+            var call = Recorder.Call(operation);
             var callUs = RawUs;
             var result = await client.RunAsync(operation, timeout);
             var returnUs = RawUs;
-            _recorder.Return(call, result.Response);
+            Recorder.Return(call, result.Response);
             _samples.Enqueue(
                 new Sample(
                     clientIndex,

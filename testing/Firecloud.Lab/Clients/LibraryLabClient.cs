@@ -6,25 +6,48 @@ namespace Firecloud.Lab.Clients;
 /// <summary>A test client that uses the Firecloud client library and can reach every node.</summary>
 internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
 {
-    public Task<LabResult> RunAsync(Operation operation, TimeSpan timeout) => RunAsync(client.WithTimeout(timeout), operation);
+    /// <summary>Gets a value indicating whether the client cancels a slow call instead of letting it time out.</summary>
+    public bool Cancels { get; init; }
+
+    public Task<LabResult> RunAsync(Operation operation, TimeSpan timeout) =>
+        Cancels ? RunAndCancelAsync(operation, timeout) : RunAsync(client.WithTimeout(timeout), operation, default);
 
     public ValueTask DisposeAsync() => client.DisposeAsync();
 
-    private static Task<LabResult> RunAsync(FirecloudClient store, Operation operation) =>
+    private async Task<LabResult> RunAndCancelAsync(Operation operation, TimeSpan delay)
+    {
+        using var cancellation = new CancellationTokenSource(delay);
+        try
+        {
+            return await RunAsync(client, operation, cancellation.Token);
+        }
+        catch (OperationCanceledException)
+        {
+            return LabResult.Refused("cancelled");
+        }
+    }
+
+    private static Task<LabResult> RunAsync(FirecloudClient store, Operation operation, CancellationToken stop) =>
         operation.Kind switch
         {
-            OperationKind.Get => ToLabResultAsync(store.GetAsync(operation.Key), e =>
+            OperationKind.Get => ToLabResultAsync(store.GetAsync(operation.Key, stop), e =>
                 Response.Read(e?.Text, e?.Version.ToHistoryVersion())
             ),
-            OperationKind.Put => ToLabResultAsync(store.PutAsync(operation.Key, operation.Value!), v =>
+            OperationKind.Put => ToLabResultAsync(store.PutAsync(operation.Key, operation.Value!, default, stop), v =>
                 Response.Written(v.ToHistoryVersion())
             ),
             OperationKind.CompareAndSetByVersion => ToLabResultAsync(
-                store.CompareAndSetAsync(operation.Key, ToEntryVersion(operation.ExpectedVersion), operation.Value!),
+                store.CompareAndSetAsync(
+                    operation.Key,
+                    ToEntryVersion(operation.ExpectedVersion),
+                    operation.Value!,
+                    default,
+                    stop
+                ),
                 s => s.Swapped ? Response.Swapped(s.Version.ToHistoryVersion()) : Response.NotSwapped()
             ),
-            OperationKind.Delete => ToLabResultAsync(store.DeleteAsync(operation.Key), _ => Response.Written()),
-            OperationKind.Increment => ToLabResultAsync(store.IncrementAsync(operation.Key, operation.Delta), n =>
+            OperationKind.Delete => ToLabResultAsync(store.DeleteAsync(operation.Key, stop), _ => Response.Written()),
+            OperationKind.Increment => ToLabResultAsync(store.IncrementAsync(operation.Key, operation.Delta, default, stop), n =>
                 Response.Incremented(n)
             ),
             _ => throw new ArgumentException($"The test client does not support {operation.Kind}.", nameof(operation)),

@@ -110,6 +110,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
         {
             OperationKind.Get => ["FIRECLOUD.GET", operation.Key],
             OperationKind.Put => ["SET", operation.Key, operation.Value!],
+            OperationKind.Delete => ["DEL", operation.Key],
             OperationKind.CompareAndSetByVersion =>
             [
                 "FIRECLOUD.CAS",
@@ -133,6 +134,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
                     ParseVersion(version.Text)
                 ),
                 OperationKind.Put => Response.Written(),
+                OperationKind.Delete => Response.Deleted(reply.Number == 1),
                 OperationKind.CompareAndSetByVersion => reply.IsNull
                     ? Response.NotSwapped()
                     : Response.Swapped(ParseVersion(reply.Text)),

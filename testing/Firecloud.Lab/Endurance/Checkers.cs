@@ -60,8 +60,7 @@ internal sealed class DataSetChecker(int keys)
         return _failed.GetValueOrDefault(write, Outcome.Done) switch
         {
             Outcome.Refused => $"{GetKey(key)} has the value of the refused write {write}",
-            Outcome.Done when write < acknowledged =>
-                $"{GetKey(key)} has write {write}, but write {acknowledged} was acknowledged",
+            _ when write < acknowledged => $"{GetKey(key)} has write {write}, but write {acknowledged} was acknowledged",
             _ => null,
         };
     }

@@ -19,6 +19,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     private const string Data = "data";
     private const string Sessions = "sessions";
     private const string Registers = "registers";
+    private const string Undos = "undos";
     private const string Watches = "watches";
     private const string Transfers = "transfers";
     private const string Jobs = "jobs";
@@ -48,7 +49,7 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
 
     // The number of results that each checker has examined. A checker without results fails the run.
     private readonly Dictionary<string, long> _checked = (
-        (string[])[Data, Sessions, Registers, Watches, Jobs, Streams, Locks, Connections, Backups]
+        (string[])[Data, Sessions, Registers, Undos, Watches, Jobs, Streams, Locks, Connections, Backups]
     ).ToDictionary(name => name, _ => 0L);
 
     private StreamWorkload Events => field ??= new StreamWorkload(Prefix + "events", violation => Check(Streams, violation));
@@ -66,9 +67,10 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
     /// <summary>Runs all workloads until the load ends.</summary>
     public Task RunAsync(TimeSpan backupInterval) =>
         Task.WhenAll(
-            Start(Data, Clients, percent: 50, AccessDataAsync),
+            Start(Data, Clients, percent: 46, AccessDataAsync),
             Start(Sessions, Members, percent: 20, UseSessionsAsync),
             Start(Registers, 1, percent: 12, (_, interval, random) => CheckRegistersAsync(interval * Clients, random)),
+            Start(Undos, 1, percent: 4, (_, interval, random) => CheckUndosAsync(interval * Clients, random)),
             Start(Watches, 1, percent: 5, (_, interval, random) => CheckWatchesAsync(interval, random)),
             Start(Watches, 1, percent: 1, (_, interval, _) => KeepWatchingAsync(interval)),
             Start(Transfers, Clients, percent: 3, TransferAsync),
@@ -211,6 +213,17 @@ internal sealed class Workloads(LoadRunner load, int keys, int seed)
             await window.StopAsync();
             var check = LinearizabilityChecker.Check(window.History);
             Check(Registers, check.IsOk ? null : check.Text, window.History.Count(operation => operation.IsCertain));
+        });
+
+    // These clients give up on purpose, so their errors are not recorded.
+    private Task CheckUndosAsync(TimeSpan interval, Random random) => RepeatWindowsAsync(Undos, async prefix =>
+        {
+            var nodes = Enumerable
+                .Range(0, Members)
+                .Select(Func<ILabClient> (node) => () => load.Cluster.CreateRedisClient(node));
+            await using var window = new UndoLoad([.. nodes], load.Client, prefix, interval, random.Next(1 << 30));
+            await load.DelayAsync(Window);
+            Check(Undos, await window.StopAsync(Strictness.Writes));
         });
 
     // Regularly replaces the watching clients, which also tests that the nodes release the sessions of closed clients.

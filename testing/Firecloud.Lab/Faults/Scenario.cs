@@ -3,6 +3,7 @@
 //
 // Nodes are named by role and numbered from 0 to 3. M is the master (for etcd, the leader at the start of the scenario), and a, b
 // and c are the other nodes. Links are directed: the arc (from, to) carries datagrams in one direction.
+using Firecloud.TestSupport.Checker;
 using Firecloud.TestSupport.Network;
 
 namespace Firecloud.Lab.Faults;
@@ -148,6 +149,12 @@ internal sealed record Scenario(
 
     /// <summary>Gets the number of additional clients at each node that send commands without a pause.</summary>
     public int SaturatingClients { get; init; }
+
+    /// <summary>Gets the operations that must settle an earlier write with an unknown outcome.</summary>
+    public Strictness Strictness { get; init; } = Strictness.Writes;
+
+    /// <summary>Gets the time for which slow nodes may still pass on a write that its client has given up.</summary>
+    public TimeSpan TransitTime { get; init; }
 
     /// <summary>Gets additional HOCON settings for the Firecloud nodes.</summary>
     public string Settings { get; init; } = "";

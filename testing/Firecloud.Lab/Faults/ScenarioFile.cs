@@ -2,6 +2,7 @@
 // starts a comment (see docs/internals/fault-injection.md). The parser validates names and times, and checks that each fault is
 // possible in the state at that time.
 using System.Globalization;
+using Firecloud.TestSupport.Checker;
 using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 
@@ -87,11 +88,17 @@ internal static class ScenarioFile
             ["locks", var number] => scenario with { Locks = (int)ParseNumber(number, 1, 100) },
             ["watchers", var number] => scenario with { Watchers = (int)ParseNumber(number, 1, 100) },
             ["bank", var number] => scenario with { BankAccounts = (int)ParseNumber(number, 2, 1000) },
+            ["final", "reads"] => scenario with { Strictness = Strictness.WritesAndReads },
+            ["transit", var number, "ms"] => scenario with
+            {
+                TransitTime = TimeSpan.FromMilliseconds(ParseNumber(number, 1, 60_000)),
+            },
             ["end", var number] => scenario with { EndMs = (long)(ParseNumber(number, 0.1, MaxSeconds) * 1000) },
             ["at", var number, .. { Length: > 0 } fault] => AddSteps(scenario, number, fault),
             _ => throw new ScenarioException(
                 $"Invalid line '{line.Trim()}'. Expected: about TEXT, target N ms, back N ms, timeout N ms, profile NAME, set KEY "
-                    + "VALUE, diagnosis TEXT, saturate N, locks N, watchers N, bank N, at SECONDS FAULT …, or end SECONDS."
+                    + "VALUE, diagnosis TEXT, saturate N, locks N, watchers N, bank N, final reads, transit N ms, "
+                    + "at SECONDS FAULT …, or end SECONDS."
             ),
         };
 

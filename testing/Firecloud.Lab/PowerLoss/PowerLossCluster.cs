@@ -163,7 +163,7 @@ internal sealed class PowerLossCluster
     {
         try
         {
-            await _workload.CheckKeysAsync(client);
+            await _workload.CheckKeysAsync(client, _nodes.UntilReplicasAgreeAsync);
         }
         catch (FirecloudRefusedException) when (retries > 0)
         {

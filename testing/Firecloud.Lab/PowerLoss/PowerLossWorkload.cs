@@ -21,14 +21,17 @@ internal sealed class PowerLossWorkload(string backupDirectory)
     // Every write of key 0 is a transaction that also writes this key, so different values reveal a partial transaction.
     private const string MirrorKey = "mirror";
 
-    // For each key, the ID of the last acknowledged write, followed by those of interrupted writes that may still take effect.
+    // For each key, the ID of the last acknowledged write or final read, and those of the later writes whose outcome is unknown.
     private readonly List<int>[] _allowed =
     [
         .. Enumerable.Range(0, Writers * KeysPerWriter).Select(_ => new List<int> { Absent }),
     ];
-    private readonly ConcurrentQueue<(int Key, int Id, int Started, int? Acknowledged, bool Overwrites)> _writes = [];
+    private readonly ConcurrentQueue<(int Key, int Id, int Started, int? Acknowledged)> _writes = [];
     private readonly List<(string File, int Reported)> _newBackups = [];
     private readonly List<string> _backups = [];
+
+    // The IDs that the last check has read, and the file journal position from which they are final.
+    private (int[] Ids, int FinalFrom)? _read;
 
     /// <summary>Gets the file journal positions at which backups have reported success since the last crash.</summary>
     public IEnumerable<int> BackupReports => _newBackups.Select(backup => backup.Reported);
@@ -52,25 +55,30 @@ internal sealed class PowerLossWorkload(string backupDirectory)
     /// <summary>Rolls the expected keys and backups back to the file journal position at which the crash occurred.</summary>
     public void OnCrash(int position, Action<string> count)
     {
+        if (_read is { } read && read.FinalFrom <= position)
+        {
+            foreach (var (key, id) in read.Ids.Index())
+                _allowed[key] = [id];
+        }
+        _read = null;
         while (_writes.TryDequeue(out var write))
         {
             if (write.Acknowledged <= position)
             {
-                // A delete that finds no key writes no tombstone, so an interrupted put can still take effect after it.
-                var interrupted = write.Overwrites ? [] : _allowed[write.Key][1..];
-                _allowed[write.Key] = [write.Id, .. interrupted];
+                _allowed[write.Key].Clear();
                 count("AcknowledgedWrite");
             }
-            else if (write.Started <= position)
-            {
+            if (write.Started <= position)
                 _allowed[write.Key].Add(write.Id);
-            }
         }
         _backups.AddRange(_newBackups.Where(backup => backup.Reported <= position).Select(backup => backup.File));
         _newBackups.Clear();
     }
 
-    public async Task CheckKeysAsync(IFirecloudClient client)
+    /// <summary>Checks every key. An interrupted write that this read does not find must never take effect.</summary>
+    /// <param name="client">The client that reads the keys.</param>
+    /// <param name="untilRepaired">Waits until the members store the same records.</param>
+    public async Task CheckKeysAsync(IFirecloudClient client, Func<Task> untilRepaired)
     {
         var entries = await client.GetManyAsync(Enumerable.Range(0, _allowed.Length).Select(GetName));
         foreach (var (key, entry) in entries.Index())
@@ -78,12 +86,15 @@ internal sealed class PowerLossWorkload(string backupDirectory)
             var id = GetId(entry);
             Assert.True(
                 _allowed[key].Contains(id),
-                $"An acknowledged write is lost: key {key} has value {id} instead of {string.Join(" or ", _allowed[key])}."
+                $"A write is lost or late: key {key} has value {id} instead of {string.Join(" or ", _allowed[key])}."
             );
             Assert.True(entry is null || entry.Value.Span.SequenceEqual(CreateValue(id)), $"Key {key} has a corrupt value.");
         }
         var pair = await client.SnapshotAsync([GetName(0), MirrorKey]);
         Assert.True(GetId(pair[0]) == GetId(pair[1]), "A part of a transaction is lost.");
+        // A read stores nothing, so a crash before the repair may still let an interrupted write take effect.
+        await untilRepaired();
+        _read = ([.. entries.Select(GetId)], FileJournal.Position);
     }
 
     public void CheckBackups()
@@ -119,24 +130,20 @@ internal sealed class PowerLossWorkload(string backupDirectory)
             var (name, value, started) = (GetName(key), CreateValue(id), FileJournal.Position);
             try
             {
-                var overwrites = true;
                 if (key == 0)
                     await client.ExecuteAsync(
                         new Txn().Then(TxnOperation.Put(name, value), TxnOperation.Put(MirrorKey, value)),
                         stop
                     );
                 else if (id == Absent)
-                    overwrites = await client.DeleteAsync(name, stop);
+                    await client.DeleteAsync(name, stop);
                 else
                     await client.PutAsync(name, value, cancellationToken: stop);
-                // Treat this write as unacknowledged if an earlier write of the key has an unknown outcome and could still
-                // overwrite it.
-                var isOrdered = !_writes.Any(write => write.Key == key && write.Acknowledged is null);
-                _writes.Enqueue((key, id, started, isOrdered ? FileJournal.Position : null, overwrites));
+                _writes.Enqueue((key, id, started, FileJournal.Position));
             }
             catch (Exception e) when (e is FirecloudException or OperationCanceledException)
             {
-                _writes.Enqueue((key, id, started, null, Overwrites: false));
+                _writes.Enqueue((key, id, started, null));
                 return;
             }
         }

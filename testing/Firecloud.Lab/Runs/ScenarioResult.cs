@@ -69,6 +69,9 @@ internal sealed record ScenarioResult
     /// <summary>Gets the number of lock acquisitions, or 0 if the scenario has no lock clients.</summary>
     public int LockAcquisitions { get; init; }
 
+    /// <summary>Gets the number of writes that the clients of the undo workload have given up.</summary>
+    public int AbandonedWrites { get; init; }
+
     /// <summary>Gets the total number of change events that watchers received, or 0 if the scenario has no watchers.</summary>
     public int WatchEvents { get; init; }
 

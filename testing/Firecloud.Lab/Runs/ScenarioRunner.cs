@@ -85,7 +85,19 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             {
                 // Latencies are comparable only if the machine is not saturated.
                 OperationInterval = TimeSpan.FromMilliseconds(scenario.Diagnosis is null ? 5 : 250),
+                Recorder = new HistoryRecorder { TransitTime = scenario.TransitTime },
             };
+            await using var undoClient = store is FirecloudStore undone ? await undone.ConnectAsync() : null;
+            await using var undo = undoClient is null
+                ? null
+                : new UndoLoad(
+                    [.. memberOfNode.Select(Func<ILabClient> (member) => () => store.CreateNodeClient(member))],
+                    undoClient,
+                    "undone/",
+                    TimeSpan.FromMilliseconds(scenario.Diagnosis is null ? 100 : 1000),
+                    seed,
+                    scenario.TransitTime
+                );
             load.Start();
             await Task.Delay(WarmUp, stop);
             load.MarkScenarioStart();
@@ -97,6 +109,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             var endUs = load.NowUs;
             var exitedMembers = nodes.GetExitedMembers(_ => true);
             await load.StopAsync();
+            var lateWrite = undo is null ? null : await undo.StopAsync(scenario.Strictness);
             var (healthSummary, healthProblems, missedHealthTargets) = health is null ? (null, [], []) : await health.StopAsync();
             var (acquisitions, lockViolations) = locks is null ? (0, []) : await locks.StopAsync();
             var (watchEvents, gaps, watchViolations) = watchers is null ? (0, 0, []) : await watchers.StopAsync();
@@ -113,6 +126,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                 Problems =
                 [
                     .. result.Problems,
+                    .. lateWrite is null ? (string[])[] : [lateWrite],
                     .. lockViolations,
                     .. watchViolations,
                     .. resetProblems,
@@ -122,6 +136,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                 MissedHealthTargets = [.. missedHealthTargets, .. falseReports],
                 HealthSummary = healthSummary,
                 BankSummary = bankCheck?.Summary,
+                AbandonedWrites = undo?.AbandonedKeys ?? 0,
                 LockAcquisitions = acquisitions,
                 WatchEvents = watchEvents,
                 WatchGaps = gaps,
@@ -237,7 +252,9 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
         );
         var syncs = machine.Syncs;
         var history = load.History;
-        var check = LinearizabilityChecker.Check(history);
+        // etcd does not limit how late an unknown write takes effect.
+        var strictness = storeName == "etcd" ? Strictness.Off : scenario.Strictness;
+        var check = LinearizabilityChecker.Check(history, new CheckerOptions { Strictness = strictness });
         if (!check.IsOk && outputDirectory is not null)
             File.WriteAllLines(Path.Combine(outputDirectory, $"{scenario.Name}.history.txt"), history.Select(o => o.ToString()));
         if (outputDirectory is not null)
