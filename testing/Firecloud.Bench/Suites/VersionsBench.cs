@@ -32,6 +32,9 @@ internal static class VersionsBench
             .. Compare("get", build => Run(build.AllNodes, Gets), MinUnpipelinedRatio),
             CompareCpu("set-cpu", Puts),
             CompareCpu("get-cpu", Gets),
+            CompareNoOpCpu("miss-cpu", "EXISTS of an absent key", key => ["EXISTS", $"absent:{key}"]),
+            CompareNoOpCpu("condition-cpu", "SETNX of a stored key", key => ["SETNX", RequestLoad.Data.KeyText(key), "v"]),
+            CompareNoOpCpu("delete-cpu", "DEL of an absent key", key => ["DEL", $"absent:{key}"]),
             .. Compare("hset", build => new CommandLoad("HSET", CreateHashUpdate).ToMetric(build.AllNodes), MinUnpipelinedRatio),
             .. Compare("pipelined", build => Run(build.AllNodes, Puts with { Depth = 32 })),
             .. Compare("pipelined", build => Run(build.AllNodes, Gets with { Depth = 32 })),
@@ -66,6 +69,12 @@ internal static class VersionsBench
 
         Row CompareCpu(string id, Workload workload) =>
             Row.Ratio(id, Run(current.Owner, workload), Run(baseline.Owner, workload), ServerCpu);
+
+        Row CompareNoOpCpu(string id, string title, Func<int, string[]> createCommand)
+        {
+            Metric Create(FirecloudContenders build) => new CommandLoad(title, key => [createCommand(key)]).ToMetric(build.Owner);
+            return Row.Ratio(id, Create(current), Create(baseline), ServerCpu);
+        }
 
         Row[] CompareCost(string id, Func<FirecloudContenders, Metric> create, string cost) =>
             [Row.Ratio(id, create(current), create(baseline)), Row.Ratio(id, create(current), create(baseline), cost)];
