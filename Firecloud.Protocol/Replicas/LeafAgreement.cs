@@ -42,7 +42,7 @@ internal sealed class LeafAgreement
             for (var leaf = 0; leaf < MerkleTree.LeafCount; leaf++)
             {
                 var isEqual = leaf < hashes.Count && history.Contains(shard, leaf, hashes[leaf]);
-                mayDiffer[(shard * MerkleTree.LeafCount) + leaf] = !isEqual;
+                mayDiffer[LeafHistory.GetIndex(shard, leaf)] = !isEqual;
             }
         }
         if (!unmatched.And(mayDiffer).HasAnySet())
@@ -55,7 +55,7 @@ internal sealed class LeafAgreement
         for (var shard = (last + 1) % _shards; shard != first; shard = (shard + 1) % _shards)
         {
             for (var leaf = 0; leaf < MerkleTree.LeafCount; leaf++)
-                mayDiffer[(shard * MerkleTree.LeafCount) + leaf] = true;
+                mayDiffer[LeafHistory.GetIndex(shard, leaf)] = true;
         }
     }
 }

@@ -41,5 +41,6 @@ internal sealed class LeafHistory(IRecordStore store, int shards)
     public bool Contains(int shard, int leaf, ulong hash) =>
         hash == _initialHashes[GetIndex(shard, leaf)] || _laterHashes.Contains(hash ^ (uint)GetIndex(shard, leaf));
 
-    private static int GetIndex(int shard, int leaf) => (shard * MerkleTree.LeafCount) + leaf;
+    /// <summary>Returns the position of a leaf in an array that has one element for each leaf of each shard.</summary>
+    public static int GetIndex(int shard, int leaf) => (shard * MerkleTree.LeafCount) + leaf;
 }
