@@ -2,8 +2,8 @@
 // secret. All other keys are expanded from the root key with distinct labels, so that no two purposes share a key. The key ID in
 // each datagram header is also derived from the secret, so the order of the configured secrets does not affect it.
 //
-// A key ID is one byte, so the IDs of different clients can collide. The handshake then tries each matching key. A session only
-// uses the keys of one identity (the cluster members or a single client), and the IDs of those keys are distinct.
+// A key ID is one byte, so the IDs of different secrets can collide. The receiver then tries each matching key. A session only
+// uses the keys of one identity, which is the cluster members or a single client.
 using System.Buffers.Binary;
 using System.Buffers.Text;
 using System.Security.Cryptography;
@@ -48,17 +48,6 @@ internal sealed class KeyOwner(string name, bool isClient)
     /// <summary>Gets the secret keys that authenticate this identity, in the configured order (newest first).</summary>
     public IReadOnlyList<SecretKey> Keys => _keys;
 
-    /// <summary>Returns the secret key with the given ID, or null if this identity has no such key.</summary>
-    public SecretKey? Find(byte id)
-    {
-        foreach (var key in _keys)
-        {
-            if (key.Id == id)
-                return key;
-        }
-        return null;
-    }
-
     public void Add(SecretKey key) => _keys = [.. _keys, key];
 
     /// <summary>
@@ -69,7 +58,7 @@ internal sealed class KeyOwner(string name, bool isClient)
         _keys =
         [
             .. next.Keys.Select(key =>
-                Find(key.Id) is { } kept && kept.Root.AsSpan().SequenceEqual(key.Root) ? kept : key with { Owner = this }
+                Array.Find(_keys, kept => kept.Root.AsSpan().SequenceEqual(key.Root)) ?? key with { Owner = this }
             ),
         ];
         return this;
@@ -101,9 +90,7 @@ internal sealed class KeyRing
     /// The member secrets, of which there must be at least one. The first secret is used for sending.
     /// </param>
     /// <param name="clients">The accepted client secrets, each with the name of its client.</param>
-    /// <exception cref="ConfigurationException">
-    /// A secret is listed twice, or two secrets of the same owner have the same key ID.
-    /// </exception>
+    /// <exception cref="ConfigurationException">A secret is listed twice, or too many secrets share a key ID.</exception>
     public KeyRing(IReadOnlyList<string> members, IReadOnlyList<(string Name, string Secret)> clients)
     {
         MemberSecrets = members;
@@ -197,13 +184,6 @@ internal sealed class KeyRing
                 throw new ConfigurationException(
                     $"{GetSettingName(owner)} and {GetSettingName(other.Owner, other)} are the same secret. "
                         + "List each secret only once, and give every client a secret that differs from those of the members and of other clients."
-                );
-            }
-            if (other.Owner == owner)
-            {
-                throw new ConfigurationException(
-                    $"{GetSettingName(owner)} and {GetSettingName(other.Owner, other)} have the same key ID (a 1 in 255 chance). "
-                        + "Generate a different secret."
                 );
             }
         }

@@ -26,7 +26,7 @@ internal sealed class SessionSeal : ISeal, IDisposable
 
     private readonly SecretKey _secret;
     private readonly SessionKeys _sending;
-    private readonly List<(SecretKey Secret, SessionKeys Keys)> _receiving = [];
+    private readonly Dictionary<byte, SessionKeys[]> _receiving = [];
     private readonly KeyAgreement _agreement;
     private readonly ReplayWindow _window = new();
     private int _safeOpenPacketsLeft;
@@ -57,18 +57,14 @@ internal sealed class SessionSeal : ISeal, IDisposable
         var id = datagram[DatagramHeader.KeyIdOffset];
         if (id == 0)
             return DatagramError.Unsealed;
-        if (GetReceiveKeys(id) is not { } keys)
+        var candidates = GetReceiveKeys(id);
+        if (candidates.Length == 0)
             return DatagramError.WrongKey;
         if (!_window.IsNew(number))
             return DatagramError.Replayed;
         // The packet number determines the key. Allow the sender to be several key rotations ahead, because all packets in
         // between may have been lost during a long link failure.
-        var key = keys.GetKey(number / PacketsPerKey);
-        var opened =
-            _safeOpenPacketsLeft > 0
-                ? Gcm.TryOpenWithoutException(key, nonce, datagram, Overhead)
-                : Gcm.TryOpen(key, nonce, datagram, Overhead);
-        if (!opened)
+        if (!TryOpen(candidates, number / PacketsPerKey, nonce, datagram))
         {
             _safeOpenPacketsLeft = SafeOpenPacketsAfterForgery;
             return DatagramError.Forged;
@@ -82,23 +78,36 @@ internal sealed class SessionSeal : ISeal, IDisposable
     public void Dispose()
     {
         _sending.Dispose();
-        foreach (var (_, keys) in _receiving)
+        foreach (var keys in _receiving.Values.SelectMany(candidates => candidates))
             keys.Dispose();
         CryptographicOperations.ZeroMemory(_agreement.SharedSecret);
     }
 
-    private SessionKeys? GetReceiveKeys(byte id)
+    private bool TryOpen(SessionKeys[] candidates, long epoch, ReadOnlySpan<byte> nonce, Span<byte> datagram)
     {
-        foreach (var (cached, keys) in _receiving)
+        if (candidates is [var only] && _safeOpenPacketsLeft == 0)
+            return Gcm.TryOpen(only.GetKey(epoch), nonce, datagram, Overhead);
+        foreach (var keys in candidates)
         {
-            if (cached.Id == id)
-                return keys;
+            if (Gcm.TryOpenWithoutException(keys.GetKey(epoch), nonce, datagram, Overhead))
+                return true;
         }
-        if (_secret.Owner.Find(id) is not { } secret)
-            return null;
-        _receiving.Add((secret, new SessionKeys(secret, _agreement.Reverse())));
-        return _receiving[^1].Keys;
+        return false;
     }
+
+    // Returns the keys of the peer's secrets that have the given ID. The old and the new secret of a rotation can share one.
+    private SessionKeys[] GetReceiveKeys(byte id)
+    {
+        if (_receiving.TryGetValue(id, out var known))
+            return known;
+        var candidates = DeriveReceiveKeys(id);
+        if (candidates.Length > 0)
+            _receiving.Add(id, candidates);
+        return candidates;
+    }
+
+    private SessionKeys[] DeriveReceiveKeys(byte id) =>
+        [.. _secret.Owner.Keys.Where(secret => secret.Id == id).Select(secret => new SessionKeys(secret, _agreement.Reverse()))];
 
     private static long BuildNonce(ReadOnlySpan<byte> datagram, Span<byte> nonce)
     {

@@ -227,18 +227,24 @@ public class SealTests
     }
 
     [Fact]
-    public void KeyRing_rejects_duplicate_secrets_and_member_secrets_with_the_same_key_ID()
+    public void Rotation_works_if_the_old_and_the_new_secret_have_the_same_key_ID()
     {
-        var first = CreateKeyRing(OldSecret).Members[0].Id;
-        var collidingSecret = Enumerable
-            .Range(0, 10_000)
-            .Select(i => $"another secret {i:D5}")
-            .First(s => ComputeKeyId(s) == first);
-        Assert.Contains(
-            "have the same key ID (a 1 in 255 chance)",
-            Assert.Throws<ConfigurationException>(() => CreateKeyRing(OldSecret, collidingSecret)).Message,
-            StringComparison.Ordinal
-        );
+        var id = ComputeKeyId(OldSecret);
+        var colliding = Enumerable.Range(0, 10_000).Select(i => $"another secret {i:D5}").First(s => ComputeKeyId(s) == id);
+        KeyRing[] rings = [CreateKeyRing(OldSecret, colliding), CreateKeyRing(colliding, OldSecret)];
+        foreach (var (sending, receiving) in rings.SelectMany(_ => rings, (first, second) => (first, second)))
+        {
+            using var sender = CreateSessionSeal(sending, NewAgreement());
+            using var receiver = CreateSessionSeal(receiving, NewAgreement().Reverse());
+            var datagram = SealCopy(sender, CreateDatagram(20, 1));
+            Assert.Equal(DatagramError.None, receiver.Open(datagram));
+            Assert.Equal(CreateDatagram(20, 1)[DatagramHeader.Size..^Gcm.TagSize], datagram[DatagramHeader.Size..^Gcm.TagSize]);
+        }
+    }
+
+    [Fact]
+    public void KeyRing_rejects_duplicate_secrets()
+    {
         Assert.Contains(
             "are the same secret",
             Assert.Throws<ConfigurationException>(() => CreateKeyRing(OldSecret, OldSecret)).Message,
