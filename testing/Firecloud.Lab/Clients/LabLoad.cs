@@ -31,7 +31,7 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
     /// <summary>Gets the time between the starts of two operations of a client.</summary>
     public TimeSpan OperationInterval { get; init; } = TimeSpan.FromMilliseconds(5);
 
-    public HistoryRecorder Recorder { get; init; } = new();
+    public HistoryRecorder Recorder { get; init; } = new() { TransitTime = RespLabClient.ForwardingTime };
 
     /// <summary>Gets the function that maps a client index and a key name to the key that the client uses.</summary>
     public Func<int, string, string> MapKey { get; init; } = (_, name) => name;

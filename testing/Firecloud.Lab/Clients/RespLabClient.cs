@@ -13,6 +13,12 @@ namespace Firecloud.Lab.Clients;
 /// </summary>
 internal sealed class RespLabClient(string host, int port) : ILabClient
 {
+    /// <summary>
+    /// The time in which a write may still be on its way to the owner after its client has given up. A node can forward a write
+    /// just before the connection ends, and a request to another node can overtake it. Saturated cores have caused 60 ms.
+    /// </summary>
+    public static readonly TimeSpan ForwardingTime = TimeSpan.FromMilliseconds(250);
+
     private RespClient? _client;
     private DateTime _lastConnectedAt;
 

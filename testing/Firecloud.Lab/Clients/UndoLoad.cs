@@ -130,6 +130,8 @@ internal sealed class UndoLoad : IAsyncDisposable
     {
         var call = _recorder.Call(operation);
         var response = (await client.RunAsync(operation, timeout)).Response;
+        if (response.Outcome == Outcome.Unknown && client is not LibraryLabClient)
+            await Task.Delay(RespLabClient.ForwardingTime);
         _recorder.Return(call, response);
         return response.Outcome;
     }

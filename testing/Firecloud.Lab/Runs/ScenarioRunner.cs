@@ -85,7 +85,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             {
                 // Latencies are comparable only if the machine is not saturated.
                 OperationInterval = TimeSpan.FromMilliseconds(scenario.Diagnosis is null ? 5 : 250),
-                Recorder = new HistoryRecorder { TransitTime = scenario.TransitTime },
+                Recorder = new HistoryRecorder { TransitTime = RespLabClient.ForwardingTime + scenario.TransitTime },
             };
             await using var undoClient = store is FirecloudStore undone ? await undone.ConnectAsync() : null;
             await using var undo = undoClient is null
