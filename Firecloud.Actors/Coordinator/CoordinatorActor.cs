@@ -24,7 +24,7 @@
 //   receives  CacheSpace, CachesFull           replicas              The sender is short of space for caches.
 //   both      RecentUse                        coordinators          The cache entries that clients have used.
 //   receives  MembershipViewChanged            MembershipActor       The members that are reachable and can vote.
-//   receives  PeerUnreachable, PeerSuspected   the transport         The peer's next writes may have been given up.
+//   receives  PeerUnreachable, PeerStalled     the transport         The peer's next writes may have been given up.
 //   receives  ConfigurationInstalled           NodeActor             The members and their votes.
 //   sends     ShardsOwned                      NodeActor             The source of a node event.
 //
@@ -156,10 +156,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 _coordinator.OnPeerSilent(unreachable.Peer);
                 _otherCells.TryHandlePeerEvent(unreachable);
                 break;
-            case PeerSuspected suspicion:
-                if (suspicion.Suspected)
-                    _coordinator.OnPeerSilent(suspicion.Peer);
-                _otherCells.TryHandlePeerEvent(suspicion);
+            case PeerStalled stall:
+                _coordinator.OnPeerSilent(stall.Peer);
                 break;
             case ConfigurationInstalled installed:
                 OnConfigurationInstalled(installed);
@@ -574,7 +572,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         if (_authorizer.WriteAudit is { } audit)
             _coordinator.RemoteRequestEnded += audit.OnRequestEnded;
         Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
-        Context.System.EventStream.Subscribe(Self, typeof(PeerSuspected));
+        Context.System.EventStream.Subscribe(Self, typeof(PeerStalled));
         _coordinator.OnTick(NowMs);
         _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
         _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = true };

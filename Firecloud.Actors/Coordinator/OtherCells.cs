@@ -47,9 +47,12 @@ internal sealed class OtherCells
 
     public void OnConfigurationInstalled(Configuration configuration, long nowMs)
     {
-        // Subscribe only if there are other cells, because every connecting client also causes this event.
+        // Subscribe only if there are other cells, because every client also causes these events.
         if (configuration.Placement.HasOtherCells)
+        {
             _system.EventStream.Subscribe(_self, typeof(PeerReachable));
+            _system.EventStream.Subscribe(_self, typeof(PeerSuspected));
+        }
         Links.OnTick(nowMs);
         Links.OnHomePlacement(configuration.Placement);
     }

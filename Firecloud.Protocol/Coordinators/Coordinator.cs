@@ -404,8 +404,8 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// Records that a member or a client is suspected or unreachable. When it returns, its transport session retransmits requests
-    /// that it may have given up.
+    /// Records that a member or a client is unreachable, or that its transport session has stalled. The session then retransmits
+    /// requests that the peer may have given up.
     /// </summary>
     /// <param name="address">The <see cref="Requester.Address"/> of the peer.</param>
     public void OnPeerSilent(object address) => _challenges.Challenge(address);

@@ -192,6 +192,13 @@ internal sealed class LinkSessions : ISessionOwner
     }
 
     /// <inheritdoc/>
+    public void OnStall()
+    {
+        if (_peer.AkkaAddress is { } address)
+            _node.Events.OnStall(new PeerStalled(address));
+    }
+
+    /// <inheritdoc/>
     public void OnProbeTimeout()
     {
         // Check whether the peer's UDP port is closed, which indicates that its process has terminated. The result is only

@@ -89,6 +89,8 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         system.EventStream.Publish(change);
     }
 
+    public void OnStall(PeerStalled stall) => system.EventStream.Publish(stall);
+
     public void OnRouteChanged(RouteChanged change)
     {
         log.Info("F105 {RouteChange}", change.ToString());

@@ -27,6 +27,13 @@ internal sealed record PeerUnreachable(Address Peer, TimeSpan SilentFor);
 /// <param name="Suspected">True if the peer is now suspected, and false if the suspicion has ended.</param>
 internal sealed record PeerSuspected(Address Peer, bool Suspected);
 
+/// <summary>
+/// Published on the event stream when a packet arrives after 500 ms without a round trip, and before its messages are delivered.
+/// The peer may have sent them long ago, even if it has never been suspected.
+/// </summary>
+/// <param name="Peer">The Akka address of the peer.</param>
+internal sealed record PeerStalled(Address Peer);
+
 /// <summary>Published on the event stream when the route to a member changes.</summary>
 /// <param name="From">The host:port name of this node.</param>
 /// <param name="To">The host:port name of the destination member.</param>

@@ -55,6 +55,12 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     /// </summary>
     private const long LinkProbeValidityUs = 1_000_000;
 
+    /// <summary>
+    /// The time without a round trip, in microseconds, after which the peer's next messages count as delayed. Clients give up
+    /// regardless of the failure detection timeouts, so this time is neither configurable nor stretched.
+    /// </summary>
+    private const long StallUs = 500_000;
+
     private const long Never = long.MaxValue / 2;
 
     private long _lastAckAtUs = nowUs;
@@ -64,6 +70,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     private long _timeoutUpdatedAtUs;
     private int _multiplier = 1;
     private bool _sawPortUnreachable;
+    private bool _hasReportedStall;
 
     /// <summary>
     /// Gets whether the peer is reachable. The peer becomes unreachable if no round trip completes within
@@ -125,6 +132,16 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     /// <summary>Records that an ack-eliciting packet was sent.</summary>
     public void OnAckElicitingSent(long nowUs) => _awaitingAckSinceUs = Math.Min(_awaitingAckSinceUs, nowUs);
 
+    /// <summary>Notifies the owner of a stall, once. Call this method before the messages of a packet are delivered.</summary>
+    public void OnReceiving(long nowUs)
+    {
+        // Rare keep-alives are no stall.
+        if (_hasReportedStall || nowUs - SilentSinceUs < Math.Max(StallUs, 3 * settings.KeepaliveUs))
+            return;
+        _hasReportedStall = true;
+        owner.OnStall();
+    }
+
     /// <summary>Records that the peer has confirmed a link probe, which is a heartbeat sent outside the session.</summary>
     /// <returns>
     /// True if the round trip counts as evidence of liveness. A link probe never clears a suspicion or makes an unreachable peer
@@ -160,6 +177,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
         if (Reachable)
             AdaptTimeout(nowUs);
         LastRoundTripUs = _lastAckAtUs = nowUs;
+        _hasReportedStall = false;
         _awaitingAckSinceUs = hasUnackedPackets ? nowUs : Never;
         if (Suspected)
         {

@@ -191,6 +191,7 @@ internal sealed class Session
             Counters.Duplicates++;
             return true;
         }
+        _failureDetector.OnReceiving(nowUs);
         var result = _reader.Read(payload, nowUs, out var isAckEliciting);
         if (result == FrameResult.Ok)
         {

@@ -56,6 +56,9 @@ internal interface ISessionOwner
     /// <summary>Called when a reachable peer becomes suspected of having failed, and when it responds again.</summary>
     void OnSuspicion(bool suspected);
 
+    /// <summary>Called before the delivery of messages that may have waited because no round trip has completed.</summary>
+    void OnStall();
+
     /// <summary>Called on a probe timeout, which indicates that the peer is slow or its port is closed.</summary>
     void OnProbeTimeout();
 

@@ -198,6 +198,8 @@ internal sealed class BottleneckNetwork
 
         public void OnSuspicion(bool suspected) { }
 
+        public void OnStall() { }
+
         public bool CanSuspect(long sinceUs) => true;
 
         public bool CanDeclareUnreachable(long silentUs) => true;

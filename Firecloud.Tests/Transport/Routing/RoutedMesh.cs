@@ -285,6 +285,8 @@ internal sealed class RoutedMesh
 
             public void OnSuspicion(bool suspected) => _mesh.Suspicions += suspected ? 1 : 0;
 
+            public void OnStall() { }
+
             public bool CanSuspect(long sinceUs) => !_owner.Router.HasReceivedSince(_number, sinceUs);
 
             public bool CanDeclareUnreachable(long silentUs) => true;

@@ -158,6 +158,8 @@ public sealed class SecondaryPathTests
 
         public void OnSuspicion(bool suspected) => Assert.Fail($"suspected: {suspected}");
 
+        public void OnStall() { }
+
         public bool CanSuspect(long sinceUs) => true;
 
         public bool CanDeclareUnreachable(long silentUs) => true;

@@ -166,17 +166,44 @@ public class FailureDetectorTests
         Assert.True(_detector.DetectFailure(9, StartUs + 3_500_000));
     }
 
+    [Fact]
+    public void FailureDetector_reports_each_stall_once_even_if_its_timeouts_are_stretched()
+    {
+        _detector.AllowForLateness(pauseUs: 0, multiplier: 16, StartUs);
+        _detector.OnReceiving(StartUs + 499_000);
+        Assert.Equal(0, _owner.Stalls);
+        _detector.OnReceiving(StartUs + 500_000);
+        _detector.OnReceiving(StartUs + 600_000);
+        Assert.Equal(1, _owner.Stalls);
+        _detector.OnRoundTrip(hasUnackedPackets: false, StartUs + 600_000);
+        _detector.OnReceiving(StartUs + 700_000);
+        _detector.OnReceiving(StartUs + 1_100_000);
+        Assert.Equal((2, true, false), (_owner.Stalls, _detector.Reachable, _detector.Suspected));
+    }
+
+    [Fact]
+    public void FailureDetector_in_on_demand_mode_reports_no_stall_for_an_idle_peer()
+    {
+        _detector.IsOnDemand = true;
+        _detector.OnReceiving(StartUs + 5_000_000);
+        Assert.Equal(0, _owner.Stalls);
+    }
+
     private sealed class FakeSessionOwner : ISessionOwner
     {
         public bool HasRecentTraffic { get; set; }
 
         public long QueriedSinceUs { get; private set; }
 
+        public int Stalls { get; private set; }
+
         public IAssociationSink? OnAccepted(Association association) => null;
 
         public void OnReachability(bool reachable, TimeSpan silentFor) { }
 
         public void OnSuspicion(bool suspected) { }
+
+        public void OnStall() => Stalls++;
 
         public void OnProbeTimeout() { }
 

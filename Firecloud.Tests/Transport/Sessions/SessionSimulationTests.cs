@@ -352,6 +352,8 @@ public class SessionSimulationTests
 
         public void OnSuspicion(bool suspected) => Suspicions += suspected ? 1 : 0;
 
+        public void OnStall() { }
+
         public int Suspicions { get; private set; }
 
         public bool CanSuspect(long sinceUs) => !_mesh.HasRecentTraffic;
