@@ -194,17 +194,43 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
     }
 
     [Fact]
-    public async Task Aspire_sample_passes_its_failover_test()
+    public async Task Aspire_sample_passes_its_failover_test_without_any_package_source()
     {
-        var info = PackedSamples.Dotnet(
-            Path.Combine(samples.Folder, "aspire", "Tests"),
-            "test",
-            "-l",
-            "console;verbosity=normal"
+        var directory = Path.Combine(samples.Folder, "aspire", "Tests");
+        var built = await PackedSamples.RunAsync(directory, "build", "--nologo");
+        Assert.True(built.ExitCode == 0, $"{built}");
+        await File.WriteAllTextAsync(
+            Path.Combine(samples.Folder, "aspire", "nuget.config"),
+            "<configuration><packageSources><clear /></packageSources></configuration>"
         );
+        var info = PackedSamples.Dotnet(directory, "test", "--no-build", "-l", "console;verbosity=normal");
         info.Environment.Remove("VSTEST_DISABLE_STANDARD_OUTPUT_FORWARDING"); // Show the node logs if the test fails.
         var run = await DotnetSdk.RunAsync(info);
         Assert.True(run.ExitCode == 0 && run.Output.Contains("Passed: 2", StringComparison.Ordinal), $"{run}");
+    }
+
+    [Fact]
+    public void Aspire_package_has_the_native_libraries_of_every_platform()
+    {
+        using var package = ZipFile.OpenRead(Directory.GetFiles(samples.Packages, "Firecloud.Aspire.Hosting.*.nupkg").Single());
+        var libraries = package
+            .Entries.Select(entry => entry.FullName.Split('/'))
+            .Where(path => path is ["host", "runtimes", _, "native", _])
+            .Select(path => $"{path[2]}/{path[4]}");
+        Assert.Equal(
+            [
+                "linux-arm64/liblua54.so",
+                "linux-arm64/librocksdb.so",
+                "linux-x64/liblua54.so",
+                "linux-x64/librocksdb.so",
+                "osx-arm64/librocksdb.dylib",
+                "osx-x64/librocksdb.dylib",
+                "osx/liblua54.dylib",
+                "win-x64/lua54.dll",
+                "win-x64/rocksdb.dll",
+            ],
+            libraries.Order(StringComparer.Ordinal)
+        );
     }
 
     [Fact]

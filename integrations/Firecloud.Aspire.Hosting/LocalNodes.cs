@@ -1,5 +1,4 @@
 using System.Globalization;
-using System.Reflection;
 using Aspire.Hosting;
 using Aspire.Hosting.ApplicationModel;
 using Microsoft.Extensions.DependencyInjection;
@@ -7,16 +6,13 @@ using Microsoft.Extensions.DependencyInjection;
 namespace Firecloud.Aspire.Hosting;
 
 /// <summary>
-/// Runs each cluster node as a separate process of the firecloud .NET tool, so that the Aspire dashboard can stop and start
-/// individual nodes.
+/// Runs each cluster node as a separate process, so that the Aspire dashboard can stop and start individual nodes. The package
+/// contains the program, so starting a node downloads nothing.
 /// </summary>
 internal static class LocalNodes
 {
-    private const string InstallerName = "firecloud-installer";
-
-    private static readonly string ToolVersion = typeof(LocalNodes)
-        .Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()!
-        .InformationalVersion.Split('+')[0];
+    // The package's MSBuild targets write this option to the runtime configuration of the app host.
+    private const string ProgramOption = "Firecloud.Aspire.Hosting.Program";
 
     public static IResourceBuilder<FirecloudResource> AddTo(IResourceBuilder<FirecloudResource> cluster, int count)
     {
@@ -31,8 +27,15 @@ internal static class LocalNodes
 
     private static ExecutableResource AddNode(IResourceBuilder<FirecloudResource> cluster, int index, int count)
     {
-        var node = AddTool(cluster.ApplicationBuilder, $"{cluster.Resource.Name}-{index}", "serve", "--dev")
-            .WaitForCompletion(GetInstaller(cluster))
+        var node = cluster
+            .ApplicationBuilder.AddExecutable(
+                $"{cluster.Resource.Name}-{index}",
+                "dotnet",
+                ".",
+                GetProgramPath(),
+                "serve",
+                "--dev"
+            )
             .WithParentRelationship(cluster)
             .WithIconName("Server")
             .WithEnvironment("FIRECLOUD__NODE", index.ToString(CultureInfo.InvariantCulture))
@@ -56,21 +59,15 @@ internal static class LocalNodes
         return node.WithEnvironment(context => AddClusterSettingsAsync(cluster.Resource, context)).Resource;
     }
 
-    // Concurrent downloads of the tool fail, so one process fetches it for all nodes of the application.
-    private static IResourceBuilder<ExecutableResource> GetInstaller(IResourceBuilder<FirecloudResource> cluster) =>
-        cluster.ApplicationBuilder.TryCreateResourceBuilder<ExecutableResource>(InstallerName, out var existing)
-            ? existing
-            : AddTool(cluster.ApplicationBuilder, InstallerName, "--version").WithParentRelationship(cluster);
-
-    // Unreachable NuGet sources are ignored, so that a cached tool can start offline.
-    private static IResourceBuilder<ExecutableResource> AddTool(
-        IDistributedApplicationBuilder builder,
-        string name,
-        params string[] arguments
-    ) =>
-        builder
-            .AddExecutable(name, "dotnet", ".", "tool", "exec", $"firecloud@{ToolVersion}")
-            .WithArgs(["--yes", "--ignore-failed-sources", "--", .. arguments]);
+    private static string GetProgramPath()
+    {
+        if (AppContext.GetData(ProgramOption) is string path)
+            return path;
+        throw new DistributedApplicationException(
+            $"The runtime option {ProgramOption} is missing. Reference the package Firecloud.Aspire.Hosting in the app host, "
+                + "and do not exclude its buildTransitive assets."
+        );
+    }
 
     // The endpoint has no proxy, because a proxy would keep accepting connections for a node that has stopped.
     private static IResourceBuilder<ExecutableResource> WithListener(
