@@ -48,14 +48,19 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         var votes = context.Configuration.Votes;
         var rules = context.Rules;
         var maxWaitMs = context.Limits.RetransmitAfterMs;
-        // A returning node finds the other members one by one, and it is the most likely one to have an interrupted write.
-        var hasJustReturned = call.StartedMs < context.QuorumRegainedMs + maxWaitMs;
-        var awaited = (hasJustReturned ? votes.AllMembers : context.Reachability.Responding) - call.Tally.Responded;
-        if (awaited.IsEmpty || context.NowMs - call.StartedMs >= maxWaitMs)
+        if (context.NowMs - call.StartedMs >= maxWaitMs)
             return false;
         var version = call.SelectRecord(votes, rules).Version;
         var isOfEarlierOwner = !version.IsNone && version.Ballot < owner.Ballot;
-        return isOfEarlierOwner && votes.IsQuorum(awaited | call.GetCountedMembersBelow(version, votes, rules));
+        if (!isOfEarlierOwner)
+            return false;
+        var lacking = call.GetCountedMembersBelow(version, votes, rules);
+        // A returning node finds the other members one by one. It waits for them only if the record may be its own interrupted
+        // write, because a node that has merely fallen behind would delay the failover.
+        var hasJustReturned = call.StartedMs < context.QuorumRegainedMs + maxWaitMs;
+        var awaitsAll = hasJustReturned && !lacking.Contains(context.Self);
+        var awaited = (awaitsAll ? votes.AllMembers : context.Reachability.Responding) - call.Tally.Responded;
+        return !awaited.IsEmpty && votes.IsQuorum(awaited | lacking);
     }
 
     private void OnPrepared(RecordCall call)

@@ -188,6 +188,21 @@ public sealed class InterruptedWriteTests
     }
 
     [Fact]
+    public void Prepare_does_not_wait_for_a_failed_member_if_a_returning_owner_has_only_fallen_behind()
+    {
+        _replicas.StoreAccepted(Chosen, 0, 2, 3);
+        var owner = new OwnerHarness(_replicas, self: 1);
+        owner.Proposer.SetReachable([1]);
+        owner.Proposer.SetReachable(WithoutMaster);
+        owner.BecomeOwner(above: Make.Ballot(2), quorum: [1, 2, 3]);
+
+        owner.Submit(1, Operation.Get);
+        owner.DeliverAll(_ => true, [1, 2, 3]);
+
+        Assert.Equal("chosen", Make.Text(owner.ReplyTo(1)?.Value));
+    }
+
+    [Fact]
     public void Prepare_keeps_a_record_that_every_quorum_contains()
     {
         _replicas.StoreAccepted(Chosen, 0, 1, 2, 3);
