@@ -31,11 +31,13 @@ internal sealed class RespSettings
         LoginTimeoutMs = reader.ReadMilliseconds("advanced.resp.login-timeout", 100, 600_000);
         KeepAliveMs = reader.ReadMilliseconds("advanced.resp.keepalive", 0, 7_200_000);
         IdleTimeoutMs = reader.ReadMilliseconds("resp.idle-timeout", 0, 86_400_000);
+        // A single script should reach its own limit, and get an error, before its connection is evicted.
+        var maxScriptBytes = MemoryBytes - (MemoryBytes / 16);
         Scripts = new ScriptSettings(
             reader.ReadBoolean("resp.scripts.enabled"),
             reader.ReadInt("resp.scripts.max-instructions", 10_000, int.MaxValue),
             reader.ReadMilliseconds("resp.scripts.max-time", 200, 60_000),
-            reader.ReadBytes("resp.scripts.max-memory", 4 * MiB, 1 << 30)
+            (int)Math.Min(reader.ReadBytes("resp.scripts.max-memory", 4 * MiB, 1 << 30), maxScriptBytes)
         );
         AllowsFlush = reader.ReadBoolean("resp.allow-flushall");
     }

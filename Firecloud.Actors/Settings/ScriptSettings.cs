@@ -5,6 +5,7 @@ namespace Firecloud.Actors.Settings;
 /// <param name="MaxInstructions">The maximum number of Lua instructions in one run of a script.</param>
 /// <param name="MaxTimeMs">The maximum processor time of one run, including its commands, in milliseconds.</param>
 /// <param name="MaxMemoryBytes">
-/// The maximum memory of one run, in bytes. It applies separately to the Lua state, the values read and the values written.
+/// The maximum memory of one run, in bytes. It applies separately to the Lua state, a response, the arguments of a command
+/// and the values written.
 /// </param>
 internal sealed record ScriptSettings(bool IsEnabled, int MaxInstructions, int MaxTimeMs, int MaxMemoryBytes);

@@ -72,6 +72,23 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
             await AttackAsync(1, Encode(Enumerable.Range(0, 200).Select(i => new[] { "DEL", $"{huge[..1000]}{i}" })));
         });
 
+    [Theory]
+    [InlineData(384)]
+    [InlineData(1536)]
+    public Task Scripts_of_many_users_keep_the_resident_memory_within_the_limits(long heapMiB) =>
+        WithTargetAsync(new Target { HeapBytes = heapMiB << 20 }, tests => tests.FragmentMemoryAsync(heapMiB << 20));
+
+    [Fact]
+    public Task Script_with_colliding_keys_ends_near_its_time_limit() =>
+        WhileServingAsync(async () =>
+        {
+            var node = target.Cluster.Node(0);
+            var secondsBefore = node.CpuSeconds;
+            var response = await AttackAsync(1, EncodeScript(AbusiveScripts.ShiftAmongCollidingKeys));
+            Assert.Contains("max-time", response[0], StringComparison.Ordinal);
+            Assert.InRange(node.CpuSeconds - secondsBefore, 0, 7);
+        });
+
     [Fact]
     [Trait("Category", "Soak")]
     public Task Node_completes_or_refuses_large_writes_from_2000_connections() =>
@@ -94,6 +111,25 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
             await own.DisposeAsync();
         }
     }
+
+    private Task FragmentMemoryAsync(long heapBytes) =>
+        WhileServingAsync(async () =>
+        {
+            // The margin covers the compiled code and the managed heap of a node that has just started.
+            const long MarginBytes = 96 << 20;
+            var node = target.Cluster.Node(0);
+            var bytesBefore = node.ResidentBytes;
+            string[] scripts = [AbusiveScripts.ShrinkTables, AbusiveScripts.KeepScatteredStrings, AbusiveScripts.HoldLargeString];
+            foreach (var script in scripts)
+                await Task.WhenAll(Attackers.Select(user => AttackAsync(8, EncodeScript(script), user)));
+            output.WriteLine(
+                $"Resident bytes: {bytesBefore} before, {node.PeakResidentBytes} at most, {node.ResidentBytes} now."
+            );
+            Assert.InRange(node.PeakResidentBytes - bytesBefore, 0, (heapBytes / 8) + MarginBytes);
+            await Polling.UntilAsync(() => node.ResidentBytes - bytesBefore < MarginBytes);
+        });
+
+    private static byte[] EncodeScript(string script) => RespClient.EncodeCommand("EVAL", script, "0");
 
     private Task WriteLargeValuesAsync(int connections) =>
         WhileServingAsync(async () =>

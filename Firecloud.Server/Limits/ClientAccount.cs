@@ -18,6 +18,13 @@ using Firecloud.Protocol.Fairness;
 
 namespace Firecloud.Server.Limits;
 
+/// <summary>Holds memory that must be freed as soon as its client is no longer charged for it.</summary>
+internal interface IReclaimable
+{
+    /// <summary>Frees the memory unless it is in use. Any thread may call this method, which must not charge memory.</summary>
+    void Reclaim();
+}
+
 /// <summary>
 /// Charges the processor time and the memory of one Redis connection or HTTP request to its user. Any thread may charge memory,
 /// but only one thread at a time may charge processor time.
@@ -75,6 +82,9 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
 
     /// <summary>Gets or sets the callback that closes the connection after an eviction. It runs on the thread pool.</summary>
     public Action? OnEvicted { get; set; }
+
+    /// <summary>Gets or sets the memory that is freed when the client is evicted or ends, or null.</summary>
+    public IReclaimable? Reclaimable { get; set; }
 
     /// <summary>Gets the client's memory reservation for the values that are being read or sent.</summary>
     public MemoryReservation Reservation => field ??= new MemoryReservation(this, budget.Pool);
@@ -206,6 +216,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     {
         _isEvicted = true;
         _isClosed = true;
+        Reclaimable?.Reclaim();
         ThreadPool.UnsafeQueueUserWorkItem(static account => account.OnEvicted?.Invoke(), this, preferLocal: false);
     }
 
@@ -214,6 +225,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     {
         _isClosed = true;
         OnEvicted = null; // A remaining reference to the account must not keep the connection alive.
+        Reclaimable?.Reclaim();
         budget.Memory.Update(this);
         Reservation.Close();
         LeaveDebt();

@@ -2,7 +2,6 @@
 using System.Buffers;
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
@@ -54,23 +53,6 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
 
         Assert.Contains("max-memory", error.Message, StringComparison.Ordinal);
         Assert.InRange(interpreter.MemoryBytes - interpreter.Buffer.Capacity, 0, Settings.MaxMemoryBytes);
-    }
-
-    [Fact]
-    public void ScriptBuffer_Trim_allows_a_large_array_to_be_garbage_collected()
-    {
-        var buffer = new ScriptBuffer(64 << 20);
-        var array = Fill();
-        buffer.Trim();
-        GC.Collect();
-        Assert.False(array.IsAlive);
-
-        [MethodImpl(MethodImplOptions.NoInlining)]
-        WeakReference Fill()
-        {
-            Assert.True(MemoryMarshal.TryGetArray<byte>(buffer.GetMemory(8 << 20), out var segment));
-            return new WeakReference(segment.Array);
-        }
     }
 
     [Theory]

@@ -176,6 +176,13 @@ internal sealed class ScriptInvocation : StoreCommand
     /// <inheritdoc/>
     public override IEnumerable<Key> GetOwnWrites(bool isNoLoop) => _lastRun.ReplacedKeys ?? [];
 
+    /// <inheritdoc/>
+    public override void ReleaseResults()
+    {
+        _lastRun = ([], [], null);
+        Call.WrittenKeys = null;
+    }
+
     /// <summary>Returns the refusal of a script whose deadline has passed.</summary>
     public OperationResult CreateTimeout() =>
         OperationResult.Refused(
@@ -213,7 +220,24 @@ internal sealed class ScriptInvocation : StoreCommand
     }
 
     // Report no error to the audit log, which would record it as a refusal although the script's writes have been committed.
-    private void WriteResponse(RespWriter writer) => writer.Encoded(_lastRun.Response, firstError: null);
+    private void WriteResponse(RespWriter writer)
+    {
+        if (_lastRun.Response.Length <= RespWriter.FlushThresholdBytes)
+            writer.Encoded(_lastRun.Response, firstError: null);
+        else
+            StreamResponse(writer, _lastRun.Response);
+    }
+
+    // Writes a large response as the client reads it, so that the connection's output holds no second copy.
+    private static void StreamResponse(RespWriter writer, byte[] response)
+    {
+        const int PartBytes = RespWriter.FlushThresholdBytes;
+        writer.Stream((response.Length + PartBytes - 1) / PartBytes, part =>
+        {
+            var rest = response.AsSpan(part * PartBytes);
+            writer.Encoded(rest[..Math.Min(rest.Length, PartBytes)], firstError: null);
+        });
+    }
 
     // This class is thread-safe, because a closing connection logs the denials while the script may still be running.
     private sealed class Denials(CommandCall call)

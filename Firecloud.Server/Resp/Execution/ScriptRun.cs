@@ -3,6 +3,7 @@ using System.Runtime.InteropServices;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
 using Firecloud.Transport.Timing;
@@ -12,19 +13,24 @@ namespace Firecloud.Server.Resp.Execution;
 /// <summary>One execution of a script against a local copy of its keys. It has no effect outside that copy.</summary>
 /// <param name="invocation">The script and its arguments.</param>
 /// <param name="workspace">The copy of the keys.</param>
-internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace)
+internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace) : IScriptMeter, IReclaimable
 {
-    // Caps how much one interpreter step counts toward the script's time limit, because wall-clock time also includes GC pauses
-    // and time given to other processes.
-    private static readonly TimeSpan MaxCountedStep = TimeSpan.FromMilliseconds(100);
+    // A longer step counts only as far as the process has worked, because wall-clock time also includes GC pauses and time given
+    // to other processes.
+    private static readonly TimeSpan MaxUnverifiedStep = TimeSpan.FromMilliseconds(100);
 
     // A script counts as expensive after this many full time slices. One slice would be too few, because even a cheap script can
     // use up a slice if its thread is descheduled.
     private const int MaxCheapSlices = 3;
 
+    // A script that grows by this much at once first lets evicted scripts free their memory.
+    private const int LargeGrowthBytes = 1 << 20;
+
     private readonly Dictionary<Key, int> _writtenBytesByKey = [];
     private readonly HashSet<byte[]> _channels = new(BytesComparer.Instance);
     private LuaInterpreter? _interpreter;
+    private bool _isClaimed; // True while a thread uses the interpreter, and after the interpreter has been released.
+    private MemoryState _memoryState;
     private RespWriter? _writer;
     private long _retainedBytes; // The size of the written values and of the messages.
     private long _chargedBytes;
@@ -34,6 +40,13 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     private CommandCall? _command; // The command for whose response the script is waiting.
     private (RespRequest Request, Phase Phase)? _interrupted; // The suspended request of the current command, or null.
     private Operation? _interruptedOperation;
+
+    private enum MemoryState
+    {
+        Charged,
+        Evicted,
+        Freed,
+    }
 
     /// <summary>Gets the response of the script, encoded as RESP.</summary>
     public byte[] Response { get; private set; } = [];
@@ -56,6 +69,9 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     /// <summary>Gets the size of the response, the messages and the names of the written keys, in bytes.</summary>
     public long ResultBytes =>
         Response.Length + _retainedBytes - _writtenBytesByKey.Sum(pair => (long)pair.Value - pair.Key.Length);
+
+    /// <summary>Gets the memory that the interpreter takes while the script runs.</summary>
+    public long InterpreterBytes => _interpreter?.MemoryBytes ?? 0;
 
     private IClientContext Client => invocation.Call.Client;
 
@@ -83,46 +99,103 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         if (Client.Account.ReadsStopped.IsCancellationRequested && !user.Abandoned.MayStart(invocation.Script.Hash, NowMs))
             throw new ScriptStoppedException(AbandonedScripts.Reason);
         await user.Running.WaitAsync(Client.Account.Terminated);
+        Client.Account.Reclaimable = this;
         try
         {
             var time = TimeSpan.Zero;
             for (var isDone = false; !isDone; )
             {
-                if (_command is not null)
-                    await PrepareAsync(_command);
+                await PrepareAsync();
                 if (user.TakeTurnIfDue(invocation.Flow, IsNextStepExpensive) is { } turn && !await turn)
                     throw new OperationCanceledException();
-                CheckLimits(time, _interpreter?.MemoryBytes ?? 0);
-                var startedAt = Stopwatch.GetTimestamp();
-                TimeSpan elapsed;
-                try
-                {
-                    isDone = RunSlice(startedAt);
-                }
-                finally
-                {
-                    elapsed = user.Charge(startedAt);
-                }
-                var counted = elapsed < MaxCountedStep ? elapsed : MaxCountedStep;
+                CheckLimits(time);
+                isDone = RunStep(out var counted);
                 time += counted;
-                if (!TryChargeIfAbandoned(counted) && !isDone)
+                if (isDone)
+                    _ = TryChargeIfAbandoned(counted);
+                else if (!TryCharge(InterpreterBytes))
+                    throw new OperationCanceledException();
+                else if (!TryChargeIfAbandoned(counted))
                     throw new ScriptStoppedException(AbandonedScripts.Reason);
             }
         }
         finally
         {
             var startedAt = Stopwatch.GetTimestamp();
-            if (_interpreter is not null)
+            Client.Account.Reclaimable = null;
+            if (TryClaim() && _interpreter is not null)
                 user.Return(_interpreter);
+            OnFreed();
             user.Charge(startedAt);
             user.Running.Release();
             Client.Account.SetUsage(ref _chargedBytes, 0);
         }
     }
 
-    // Fetches the keys and B-tree pages that a command needs but that the transaction has not loaded yet.
-    private async Task PrepareAsync(CommandCall command)
+    /// <inheritdoc/>
+    public bool TryCharge(long interpreterBytes)
     {
+        var bytes = interpreterBytes + _retainedBytes;
+        var isLargeGrowth = bytes - _chargedBytes >= LargeGrowthBytes;
+        if (Client.Account.SetUsage(ref _chargedBytes, bytes) && isLargeGrowth)
+            Client.Server.EvictedScripts.WaitUntilFreed(Client.Account);
+        return Client.Account.Charge(0);
+    }
+
+    /// <summary>Frees the interpreter of a waiting script. A running script stops when it is next charged.</summary>
+    public void Reclaim()
+    {
+        if (TryClaim())
+        {
+            _interpreter?.Dispose();
+            _command = null;
+            OnFreed();
+        }
+        else if (Interlocked.CompareExchange(ref _memoryState, MemoryState.Evicted, MemoryState.Charged) == MemoryState.Charged)
+        {
+            Client.Server.EvictedScripts.Add();
+        }
+    }
+
+    private static TimeSpan GetProcessWorkTime() => Environment.CpuUsage.TotalTime - GC.GetTotalPauseDuration();
+
+    private void OnFreed()
+    {
+        if (Interlocked.Exchange(ref _memoryState, MemoryState.Freed) == MemoryState.Evicted)
+            Client.Server.EvictedScripts.Remove();
+    }
+
+    private bool TryClaim() => !Interlocked.Exchange(ref _isClaimed, true);
+
+    // Runs one time slice, and measures how much it counts toward the time limit. Returns true if the script has ended.
+    private bool RunStep(out TimeSpan counted)
+    {
+        if (!TryClaim())
+            throw new OperationCanceledException();
+        // The measurement is a system call. A script needs more than a few slices to prepare an instruction that takes long.
+        TimeSpan? workTimeBefore = _fullSlices > MaxCheapSlices ? GetProcessWorkTime() : null;
+        var startedAt = Stopwatch.GetTimestamp();
+        try
+        {
+            return RunSlice(startedAt);
+        }
+        finally
+        {
+            Interlocked.Exchange(ref _isClaimed, false);
+            counted = invocation.User.Charge(startedAt);
+            if (counted > MaxUnverifiedStep)
+            {
+                var workTime = GetProcessWorkTime() - workTimeBefore ?? TimeSpan.Zero;
+                counted = TimeSpan.FromTicks(Math.Clamp(workTime.Ticks, MaxUnverifiedStep.Ticks, counted.Ticks));
+            }
+        }
+    }
+
+    // Fetches the keys and B-tree pages that a command needs but that the transaction has not loaded yet.
+    private async Task PrepareAsync()
+    {
+        if (_command is not { } command)
+            return;
         if (_interrupted is (_, var phase))
             await command.FetchAsync(phase);
         for (
@@ -157,9 +230,9 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         return !isLimited || invocation.User.Abandoned.TryCharge(step, NowMs, invocation.Script.Hash);
     }
 
-    private void CheckLimits(TimeSpan time, long interpreterBytes)
+    private void CheckLimits(TimeSpan time)
     {
-        if (!Client.Account.SetUsage(ref _chargedBytes, interpreterBytes + _retainedBytes) || invocation.Flow.IsClosed)
+        if (!Client.Account.Charge(0) || invocation.Flow.IsClosed)
             throw new OperationCanceledException();
         if (_retainedBytes > Settings.MaxMemoryBytes)
             throw LuaInterpreter.CreateMemoryError(Settings.MaxMemoryBytes);
@@ -177,7 +250,13 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
         if (_interpreter is null)
         {
             _interpreter = invocation.User.Rent();
-            _interpreter.Start(invocation.Script, invocation.KeyArguments, invocation.Arguments, invocation.Protocol);
+            _interpreter.Start(
+                invocation.Script,
+                invocation.KeyArguments,
+                invocation.Arguments,
+                invocation.Protocol,
+                meter: this
+            );
         }
         do
         {

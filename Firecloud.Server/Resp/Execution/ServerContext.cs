@@ -78,6 +78,8 @@ internal abstract class ServerContext
 
     public GroupExecutor Groups { get; }
 
+    public EvictedScripts EvictedScripts { get; } = new();
+
     public HotCollections HotCollections { get; } = new();
 
     public AuditLog Audit { get; }
@@ -115,7 +117,7 @@ internal abstract class ServerContext
 
     /// <summary>Returns the scripts of a session's user.</summary>
     public UserScripts GetScripts(RespSession session) =>
-        _scripts.GetOrAdd(session.User!.Name, static (_, server) => new UserScripts(server.Settings.Scripts, server.Work), this);
+        _scripts.GetOrAdd(session.User!.Name, static (_, server) => server.CreateScripts(), this);
 
     /// <summary>
     /// Returns the size of a key's value in bytes if it is known to be large and is not a B-tree, and 0 otherwise.
@@ -135,4 +137,7 @@ internal abstract class ServerContext
         foreach (var scripts in _scripts.Values)
             scripts.Close();
     }
+
+    private UserScripts CreateScripts() =>
+        new(Settings.Scripts, maxIdleBytes: Math.Max(LuaInterpreter.MaxIdleBytes, Settings.MemoryBytes / 8), Work);
 }

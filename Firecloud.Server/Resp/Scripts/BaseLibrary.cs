@@ -1,4 +1,3 @@
-using System.Runtime.InteropServices;
 using KeraLua;
 using static Firecloud.Server.Resp.Scripts.LuaApi;
 
@@ -11,13 +10,14 @@ internal static class BaseLibrary
     [
         new("_G", "tonumber", ToNumber),
         new("_G", "select", Select),
-        new("_G", "unpack", Unpack),
+        new("_G", "unpack", Unpack, IsRestartable: true),
         new("table", "getn", lua => lua.Push(lua.GetTableLength())),
         new("table", "insert", Insert),
         new("table", "remove", Remove),
         new("table", "concat", Concatenate, IsRestartable: true),
         new("host", "next_item", NextItem),
         new("host", "join", Join),
+        new("host", "shift", lua => lua.Shift.TryComplete(lua) ? lua.Push(1) : 0),
     ];
 
     private static int ToNumber(LuaStack lua)
@@ -53,10 +53,12 @@ internal static class BaseLibrary
         if ((ulong)(last - first) >= LuaStack.MaxValues)
             throw new LuaErrorException("too many results to unpack");
         var count = (int)(last - first) + 1;
-        lua.Budget.Charge(count);
         lua.EnsureSlots(count);
         for (var i = 0; i < count; i++)
+        {
+            lua.Budget.Charge(1);
             lua_rawgeti(lua.L, 1, first + i);
+        }
         return count;
     }
 
@@ -67,8 +69,9 @@ internal static class BaseLibrary
             throw new LuaErrorException("wrong number of arguments to 'insert'");
         var position = lua.Count == 2 ? free : lua.GetInteger(2);
         if (position < free)
-            Shift(lua, from: free - 1, step: -1, count: (double)free - position);
-        lua.SetItem(1, position);
+            lua.Shift.Run(lua, first: free - 1, last: position, step: -1);
+        else
+            lua.SetItem(1, position);
         return 0;
     }
 
@@ -79,36 +82,11 @@ internal static class BaseLibrary
         if (position < 1 || position > last)
             return 0;
         lua_rawgeti(lua.L, 1, position);
-        Shift(lua, from: position + 1, step: 1, count: last - position);
+        var removed = lua.Top;
         lua.PushNil();
-        lua_rawseti(lua.L, 1, last);
+        lua.Shift.Run(lua, first: position + 1, last, step: 1);
+        lua_pushvalue(lua.L, removed);
         return 1;
-    }
-
-    // Shifts table elements by one position, in the direction opposite to the step. A sparse table can report a huge length, so
-    // each nil element is charged many instructions, which stops the script before the loop runs for too long.
-    private static void Shift(LuaStack lua, long from, int step, double count)
-    {
-        const int InstructionsPerHole = 256;
-        List<long>? holes = null;
-        for (; count > 0; count--, from += step)
-        {
-            var isHole = lua_rawgeti(lua.L, 1, from) == LuaType.Nil;
-            lua.Budget.Charge(isHole ? InstructionsPerHole : 1);
-            if (!isHole)
-            {
-                lua.SetItem(1, from - step);
-                continue;
-            }
-            lua.Pop();
-            (holes ??= []).Add(from - step);
-        }
-        // Write the nil elements last. If removals and insertions alternated, Lua could rehash the table on every insertion.
-        foreach (var index in CollectionsMarshal.AsSpan(holes))
-        {
-            lua.PushNil();
-            lua_rawseti(lua.L, 1, index);
-        }
     }
 
     private static long GetWritableLength(LuaStack lua)

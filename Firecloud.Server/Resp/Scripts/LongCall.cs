@@ -45,7 +45,8 @@ internal sealed class LongCall : IDisposable
     private void Run(Action function)
     {
         _resumed.Wait();
-        function();
+        if (!_isCancelled)
+            function();
         _isDone = true;
         _paused.Release();
     }

@@ -1,14 +1,20 @@
 using System.Numerics;
 using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
 using KeraLua;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>Allocates memory for one Lua state, and enforces the script's memory limit.</summary>
+/// <summary>Charges the memory of a running script to its client.</summary>
+internal interface IScriptMeter
+{
+    /// <summary>Sets the size of the interpreter. Returns false if the client has been evicted or has ended.</summary>
+    bool TryCharge(long interpreterBytes);
+}
+
+/// <summary>Allocates the memory of one interpreter, enforces the script's memory limit and charges its client.</summary>
 /// <param name="maxBytes">The memory limit of a script.</param>
 /// <param name="budget">The execution budget, which is used to stop a script that exceeds a limit.</param>
-internal sealed unsafe class LuaAllocator(long maxBytes, LuaBudget budget) : IDisposable
+internal sealed class LuaAllocator(long maxBytes, LuaBudget budget) : IDisposable
 {
     /// <summary>
     /// The maximum number of entries in the hash part of a Lua table. The limit is needed because a rehash cannot be interrupted,
@@ -17,6 +23,11 @@ internal sealed unsafe class LuaAllocator(long maxBytes, LuaBudget budget) : IDi
     public const int MaxHashEntries = 1 << 15;
 
     private const int HashEntryBytes = 24;
+    private const int StringOverheadBytes = 32;
+    private const long Unlimited = long.MaxValue / 2;
+
+    // Work on a block up to this size is too short to affect the time slice.
+    private const int MaxSmallBlockBytes = 512;
 
     // The size at which an allocation counts as large. A single Lua instruction on a large object can exceed the time slice.
     private const int LargeObjectBytes = 128 << 10;
@@ -24,20 +35,26 @@ internal sealed unsafe class LuaAllocator(long maxBytes, LuaBudget budget) : IDi
     // Limits the failed allocations per time slice, because each one makes Lua run a full garbage collection and retry.
     private const int MaxRefusalsPerSlice = 8;
 
-    // Small blocks are pooled in one free list per size class, to avoid contention on malloc's process-wide lock.
-    private const int SizeClassBytes = 16;
-    private const int MaxPooledBlockBytes = 512;
-    private const int MaxPoolBytes = 512 << 10;
+    // Smaller amounts are not charged in advance, because charging takes a lock that all clients share.
+    private const int MinAdvanceChargeBytes = 256 << 10;
 
-    private readonly nint[] _freeLists = new nint[(MaxPooledBlockBytes / SizeClassBytes) + 1];
-    private nuint _poolBytes;
+    private readonly LuaHeap _heap = new();
+    private long _knownHeapBytes;
+    private long _bufferBytes;
+    private long _managedBytes;
     private int _refusals;
-    private nuint _refusedSize; // The size of the last refused allocation, or 0 if there is none or its retry succeeded.
+    private nint _refusedSize; // The size of the last refused allocation, or 0 if there is none or its retry succeeded.
 
     public long MaxBytes => maxBytes;
 
-    /// <summary>Gets the number of bytes that the Lua state has allocated.</summary>
-    public long Bytes { get; private set; }
+    /// <summary>Gets the size of the pages that the Lua state occupies.</summary>
+    public long StateBytes => _heap.UsedBytes - _bufferBytes;
+
+    /// <summary>Gets the size of all pages and of the managed memory that the interpreter holds.</summary>
+    public long Bytes => _heap.Bytes + _managedBytes;
+
+    /// <summary>Gets or sets the meter of the current run, or null.</summary>
+    public IScriptMeter? Meter { get; set; }
 
     /// <summary>
     /// Gets a value indicating whether the current script has allocated an object so large that a single instruction can be slow.
@@ -51,6 +68,8 @@ internal sealed unsafe class LuaAllocator(long maxBytes, LuaBudget budget) : IDi
     /// </summary>
     public bool MayRefuse { get; set; }
 
+    private long MaxHeapBytes => maxBytes + _bufferBytes;
+
     public void Start()
     {
         HasLargeObjects = false;
@@ -60,86 +79,130 @@ internal sealed unsafe class LuaAllocator(long maxBytes, LuaBudget budget) : IDi
 
     public void Resume() => _refusals = 0;
 
+    /// <summary>Returns true if the Lua state can store a string of the given size within the memory limit.</summary>
+    public bool CanStore(long bytes) => StateBytes + bytes + (bytes / 16) + LuaHeap.ChunkBytes <= maxBytes || FitsExactly(bytes);
+
     /// <summary>Implements lua_Alloc. For a new block, Lua passes the type of the object as the old size.</summary>
     [MethodImpl(MethodImplOptions.NoInlining)]
-    public void* Reallocate(void* block, nuint oldSize, nuint newSize)
+    public nint Reallocate(nint block, nint oldSize, nint newSize)
     {
-        if (block is null && newSize > MaxHashEntries * HashEntryBytes && (LuaType)oldSize == LuaType.Nil)
+        if (newSize == 0)
+        {
+            if (block != 0)
+                Free(block, oldSize);
+            return 0;
+        }
+        if (block == 0 && newSize > MaxHashEntries * HashEntryBytes && (LuaType)oldSize == LuaType.Nil)
             CheckHashPart(newSize);
-        oldSize = block is null ? 0 : oldSize;
-        var growth = (long)Math.Min(newSize, int.MaxValue) - (long)oldSize;
-        if (MayRefuse && growth > 0 && !MayGrow(newSize, growth))
-            return null;
-        Bytes += growth;
-        if (newSize > MaxPooledBlockBytes)
+        var isLimited = MayRefuse && (block == 0 || newSize > oldSize);
+        var limitBytes = isLimited ? MaxHeapBytes : Unlimited;
+        nint result = 0;
+        if (!isLimited || MayGrow(newSize))
+            result = block == 0 ? _heap.Allocate(newSize, limitBytes) : _heap.Resize(block, oldSize, newSize, limitBytes);
+        if (isLimited && (result == 0 || _refusedSize != 0))
+            TrackRefusal(newSize, isRefused: result == 0);
+        if (result != 0 && newSize > MaxSmallBlockBytes)
         {
             HasLargeObjects |= newSize >= LargeObjectBytes;
-            budget.OnAllocated((long)newSize);
-            return NativeMemory.Realloc(block, newSize);
+            budget.OnAllocated(newSize);
         }
-        var result = newSize == 0 ? null : Rent(newSize);
-        if (block is null)
-            return result;
-        if (result is not null)
-            NativeMemory.Copy(block, result, Math.Min(oldSize, newSize));
-        Return(block, oldSize);
+        if (_heap.Bytes != _knownHeapBytes)
+            OnHeapResized();
         return result;
     }
 
-    public void Dispose()
+    /// <summary>Allocates or resizes the block of the <see cref="ScriptBuffer"/>, which enforces its own limit.</summary>
+    public nint ResizeBuffer(nint block, int newSize)
     {
-        for (var sizeClass = 1; sizeClass < _freeLists.Length; sizeClass++)
-        {
-            while (_freeLists[sizeClass] != 0)
-                NativeMemory.Free(Rent((nuint)sizeClass * SizeClassBytes));
-        }
+        var result =
+            block == 0 ? _heap.Allocate(newSize, Unlimited) : _heap.Resize(block, (nint)_bufferBytes, newSize, Unlimited);
+        _bufferBytes = newSize;
+        OnHeapResized();
+        return result;
     }
 
-    private static nuint GetSizeClass(nuint size) => (size + SizeClassBytes - 1) / SizeClassBytes;
-
-    private void* Rent(nuint size)
+    /// <summary>Charges the client before an allocation that cannot be refused, and throws if the script must stop.</summary>
+    public void ChargeInAdvance(long bytes)
     {
-        var sizeClass = GetSizeClass(size);
-        var block = (nint*)_freeLists[sizeClass];
-        if (block is null)
-            return NativeMemory.Alloc(sizeClass * SizeClassBytes);
-        _freeLists[sizeClass] = *block;
-        _poolBytes -= sizeClass * SizeClassBytes;
-        return block;
-    }
-
-    private void Return(void* block, nuint size)
-    {
-        if (size > MaxPooledBlockBytes || _poolBytes >= MaxPoolBytes)
-        {
-            NativeMemory.Free(block);
+        if (bytes < MinAdvanceChargeBytes)
             return;
-        }
-        var sizeClass = GetSizeClass(size);
-        *(nint*)block = _freeLists[sizeClass];
-        _freeLists[sizeClass] = (nint)block;
-        _poolBytes += sizeClass * SizeClassBytes;
+        Charge(Bytes + bytes);
+        budget.ThrowIfStopped();
     }
 
-    // Returns true if the allocation may proceed. After a rejected allocation, only Lua's retry with the same size, which follows
-    // a garbage collection, may succeed. Failures are tracked here because Lua reports a failed stack growth as an ordinary
-    // error.
-    private bool MayGrow(nuint newSize, long growth)
+    /// <summary>Counts managed memory that the script is about to allocate, or has released if the number is negative.</summary>
+    public void AddManagedBytes(long bytes)
     {
-        var fits = Bytes + growth <= maxBytes && budget.Failure is null;
-        if (fits && _refusedSize == 0)
-            return true;
+        ChargeInAdvance(bytes);
+        _managedBytes += bytes;
+    }
+
+    /// <summary>Stops charging the client of the current run, whose managed memory must have been released.</summary>
+    public void End()
+    {
+        Meter = null;
+        _managedBytes = 0;
+    }
+
+    /// <summary>Returns unused pages to the system until <see cref="Bytes"/> is at most the given size, if possible.</summary>
+    public void Trim(long targetBytes)
+    {
+        _heap.EmptyCache();
+        _heap.Trim(targetBytes);
+        _knownHeapBytes = _heap.Bytes;
+    }
+
+    public void Dispose() => _heap.Dispose();
+
+    private void Free(nint block, nint size)
+    {
+        _heap.Free(block, size);
+        // A rehash ends by freeing the old hash part, and a garbage collection frees blocks too. Both can take long.
+        if (size > MaxSmallBlockBytes)
+            budget.InterruptIfDue();
+    }
+
+    // Allocations that cannot be refused may have added a chunk above the limit, although a garbage collection would have made
+    // room. The script may continue in the free blocks of its chunks, unless this has happened often.
+    private bool FitsExactly(long bytes)
+    {
+        var growthBytes = _heap.GetGrowthBytes(bytes + StringOverheadBytes);
+        if (growthBytes == 0)
+            return StateBytes <= maxBytes + (maxBytes / 16);
+        _heap.EmptyCache();
+        return StateBytes + growthBytes <= maxBytes;
+    }
+
+    // After a refused allocation, only Lua's retry with the same size, which follows a garbage collection, may succeed.
+    private bool MayGrow(nint newSize) => budget.Failure is null && (_refusedSize == 0 || _refusedSize == newSize);
+
+    // Refusals are tracked here, because Lua reports a failed stack growth as an ordinary error.
+    private void TrackRefusal(nint newSize, bool isRefused)
+    {
         if (_refusedSize == 0 || _refusedSize == newSize)
-            _refusedSize = fits ? 0 : newSize;
-        _refusals += _refusedSize == 0 ? 0 : 1;
+            _refusedSize = isRefused ? newSize : 0;
+        _refusals += isRefused ? 1 : 0;
         budget.LacksMemory = _refusedSize != 0 || _refusals > MaxRefusalsPerSlice;
         budget.Interrupt();
-        return _refusedSize == 0;
+    }
+
+    private void OnHeapResized()
+    {
+        _heap.Trim(MaxHeapBytes);
+        _knownHeapBytes = _heap.Bytes;
+        budget.OnStateResized(StateBytes);
+        Charge(Bytes);
+    }
+
+    private void Charge(long bytes)
+    {
+        if (Meter?.TryCharge(bytes) == false)
+            budget.Stop(new OperationCanceledException());
     }
 
     // Stops the script if this allocation is an oversized hash part of a table. A hash part is recognized by its size, because no
     // other large untyped block is a power-of-two multiple of the hash entry size.
-    private void CheckHashPart(nuint size)
+    private void CheckHashPart(nint size)
     {
         if (size % HashEntryBytes == 0 && BitOperations.IsPow2(size / HashEntryBytes))
             budget.Stop(

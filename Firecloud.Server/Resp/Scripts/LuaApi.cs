@@ -16,10 +16,7 @@ internal static unsafe class LuaApi
     public const int FirstUpvalue = Registry - 1;
 
     [DllImport(Library)]
-    public static extern nint lua_newstate(delegate* unmanaged<nint, void*, nuint, nuint, void*> allocate, nint data);
-
-    [DllImport(Library)]
-    public static extern void lua_close(nint state);
+    public static extern nint lua_newstate(delegate* unmanaged<nint, nint, nint, nint, nint> allocate, nint data);
 
     [DllImport(Library)]
     public static extern void luaL_openlibs(nint state);
@@ -183,4 +180,8 @@ internal enum LuaRegistry
     NativeFormat = 6,
     Runner = 7,
     CompiledScripts = 8,
+
+    /// <summary>A table whose __close metamethod completes the <see cref="TableShift"/> of its first element.</summary>
+    UnfinishedShift = 9,
+    CollectGarbage = 10,
 }

@@ -27,13 +27,16 @@ internal sealed class LuaBudget(long maxInstructions)
     private const int MaxHookInterval = 256;
     private const int BytesPerHookInterval = 4 << 20;
 
+    // A lookup among long colliding keys can compare all strings of the Lua state, which is much faster than copying an operand.
+    private const int ComparedBytesPerOperandByte = 128;
+
     private nint _thread;
     private nint _hook;
     private nint _stopHook;
     private int _hookInterval = MaxHookInterval;
     private int _activeInterval;
     private long _nextCheck;
-    private long _sliceEnd;
+    private long _sliceEnd = long.MaxValue;
 
     public long Instructions { get; set; }
 
@@ -49,6 +52,9 @@ internal sealed class LuaBudget(long maxInstructions)
 
     /// <summary>Gets or sets a value indicating whether the script must stop unless a garbage collection frees memory.</summary>
     public bool LacksMemory { get; set; }
+
+    /// <summary>Gets a value indicating whether a check of the clock has found that the time slice has ended.</summary>
+    public bool IsSliceOver { get; private set; }
 
     /// <summary>Gets a value indicating whether the debug hook has suspended the script.</summary>
     public bool IsPaused { get; private set; }
@@ -84,6 +90,7 @@ internal sealed class LuaBudget(long maxInstructions)
     {
         _sliceEnd = sliceStartedAt + SliceTicks;
         IsPaused = false;
+        IsSliceOver = false;
         SetHook(_hookInterval);
     }
 
@@ -105,6 +112,7 @@ internal sealed class LuaBudget(long maxInstructions)
         var overdueTicks = Stopwatch.GetTimestamp() - _sliceEnd;
         if (overdueTicks <= 0)
             return;
+        IsSliceOver = true;
         Interrupt();
         if (LongCall is not null)
             LongCall.Pause();
@@ -114,6 +122,15 @@ internal sealed class LuaBudget(long maxInstructions)
 
     /// <summary>Makes Lua call the debug hook before it executes the next instruction.</summary>
     public void Interrupt() => SetHook(1);
+
+    /// <summary>Makes the next instruction or charge check the limits if the time slice has ended.</summary>
+    public void InterruptIfDue()
+    {
+        if (Stopwatch.GetTimestamp() <= _sliceEnd)
+            return;
+        _nextCheck = 0;
+        Interrupt();
+    }
 
     public void Stop(Exception failure)
     {
@@ -127,6 +144,8 @@ internal sealed class LuaBudget(long maxInstructions)
         if (Failure is not null)
             ExceptionDispatchInfo.Throw(Failure);
     }
+
+    public void OnStateResized(long bytes) => OnAllocated(bytes / ComparedBytesPerOperandByte);
 
     public void OnAllocated(long bytes)
     {

@@ -28,7 +28,15 @@ internal enum LuaStep
 /// <summary>A sandboxed Lua state, which runs one script at a time in short steps. It is not thread-safe.</summary>
 internal sealed unsafe class LuaInterpreter : IDisposable
 {
-    private const int MaxIdleBytes = 2 << 20;
+    /// <summary>The maximum size of an interpreter between two scripts.</summary>
+    public const int MaxIdleBytes = 2 << 20;
+
+    // A new interpreter takes less time than the garbage collection of a larger Lua state.
+    private const int MaxCollectedBytes = 8 << 20;
+
+    // Lua starts a garbage collection when its state has doubled. The garbage leaves gaps that large blocks cannot use, so a
+    // state that has reached a quarter of its limit starts one at this percentage of its live data instead.
+    private const int EagerCollectionPercent = 120;
 
     // A sentinel value. A library function that exceeds its time slice returns this value, followed by its arguments, to request
     // a restart on a separate thread.
@@ -58,6 +66,8 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     private LuaFunction? _pending; // The library function that must complete before the script resumes.
     private LuaFunction? _abandoned; // The library function that exceeded its time slice and awaits a restart.
     private int _pushedValues;
+    private bool _collectsEagerly;
+    private long _commandBytes; // The size of the arguments of the command whose response the script awaits.
 
     public LuaInterpreter(ScriptSettings settings)
     {
@@ -73,8 +83,11 @@ internal sealed unsafe class LuaInterpreter : IDisposable
         _budget.Attach(_thread, (nint)(delegate* unmanaged<nint, nint, void>)&OnHook);
     }
 
-    /// <summary>Gets the number of bytes allocated by the Lua state and the response buffer.</summary>
-    public long MemoryBytes => _memory.Bytes + Buffer.Capacity;
+    /// <summary>Gets the memory that the Lua state, the buffers and the arguments of the current command take.</summary>
+    public long MemoryBytes => _memory.Bytes;
+
+    /// <summary>Gets the number of instructions that have been charged to the current run.</summary>
+    public long Instructions => _budget.Instructions;
 
     /// <inheritdoc cref="LuaAllocator.HasLargeObjects"/>
     public bool HasLargeObjects => _memory.HasLargeObjects;
@@ -90,7 +103,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     /// <summary>Creates the exception for a script that has exceeded its memory limit.</summary>
     public static ScriptStoppedException CreateMemoryError(long maxBytes) =>
         new(
-            $"The script needs more than {maxBytes} bytes of memory (firecloud.resp.scripts.max-memory). Process less data in each script."
+            $"The script needs more than {maxBytes} bytes of memory (firecloud.resp.scripts.max-memory). Process less data in each script, or raise that setting and firecloud.resp.memory."
         );
 
     /// <summary>Returns the error message if a script has a syntax error, and otherwise null.</summary>
@@ -101,9 +114,17 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     /// <param name="keys">The contents of KEYS.</param>
     /// <param name="arguments">The contents of ARGV.</param>
     /// <param name="protocol">The RESP version of the script's response.</param>
+    /// <param name="meter">The meter that is charged whenever the interpreter grows, or null.</param>
     /// <exception cref="ScriptStoppedException">The arguments exceed the memory limit.</exception>
-    public void Start(Script script, ReadOnlySpan<byte[]> keys, ReadOnlySpan<byte[]> arguments, int protocol)
+    public void Start(
+        Script script,
+        ReadOnlySpan<byte[]> keys,
+        ReadOnlySpan<byte[]> arguments,
+        int protocol,
+        IScriptMeter? meter = null
+    )
     {
+        _memory.Meter = meter;
         _budget.Start();
         _memory.Start();
         _stack.CallProtocol = 2;
@@ -124,10 +145,14 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     {
         _budget.Resume(sliceStartedAt);
         _memory.Resume();
+        _memory.AddManagedBytes(-_commandBytes);
+        _commandBytes = 0;
         var isReady = _pending is null || TryCompletePending(_pending);
         _budget.ThrowIfStopped();
         if (!isReady)
             return LuaStep.Paused;
+        if (!_collectsEagerly && _memory.StateBytes > Math.Max(MaxCollectedBytes, _memory.MaxBytes / 4))
+            CollectEagerly();
         int results;
         _memory.MayRefuse = true;
         var status = lua_resume(_thread, 0, _pushedValues, &results);
@@ -158,10 +183,10 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     /// <exception cref="ScriptStoppedException">The total size of the arguments exceeds the memory limit.</exception>
     public byte[][]? TakeCommand()
     {
+        ReserveCommand();
         var arguments = new byte[_stack.Top - 1][];
         var error = arguments.Length == 0 ? "-ERR Please specify at least one argument for this redis lib call\r\n"u8 : [];
         Span<byte> digits = stackalloc byte[LuaNumbers.MaxTextBytes];
-        var bytes = 0L;
         for (var i = 0; i < arguments.Length && error.IsEmpty; i++)
         {
             var type = _stack.GetType(i + 2);
@@ -172,8 +197,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
                 text = LuaNumbers.Format(_stack, _stack.ToNumber(i + 2), digits, isExact: true);
             else
                 error = "-ERR Lua redis lib command arguments must be strings or integers\r\n"u8;
-            bytes += text.Length + RespParser.ArgumentOverheadBytes;
-            arguments[i] = bytes <= _memory.MaxBytes ? text.ToArray() : throw CreateMemoryError(_memory.MaxBytes);
+            arguments[i] = text.ToArray();
         }
         lua_settop(_thread, 0);
         Buffer.Length = 0;
@@ -185,25 +209,32 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     /// <returns>False if the interpreter must be disposed instead of being used again.</returns>
     public bool TryReset()
     {
+        _memory.End();
+        _commandBytes = 0;
         EndPending();
         Buffer.Trim();
+        _stack.Shift.Clear();
         _stack.Entries.Clear();
         _stack.Entries.TrimExcess();
+        if (_budget.IsBroken || _collectsEagerly || _memory.StateBytes > MaxCollectedBytes)
+            return false;
         // Closing the Lua thread can fail, because it runs any pending __close metamethod, which raises an error.
-        if (_budget.IsBroken || lua_closethread(_thread, 0) != 0)
+        if (lua_closethread(_thread, 0) != 0)
             return false;
         if (_memory.Bytes <= MaxIdleBytes)
             return true;
         _ = lua_gc(_main, LuaGC.Collect);
-        return _memory.Bytes <= MaxIdleBytes / 2;
+        _memory.Trim(MaxIdleBytes);
+        return _memory.Bytes <= MaxIdleBytes;
     }
 
     public void Dispose()
     {
         if (!_self.IsAllocated)
             return;
+        _memory.End();
         EndPending();
-        lua_close(_main);
+        // The Lua state holds no resource outside its heap, so lua_close would only spend time on each object.
         _memory.Dispose();
         _self.Dispose();
     }
@@ -215,7 +246,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     // Methods that use SuppressGCTransition calls must not be inlined into these callbacks. Otherwise, the JIT compiler can place
     // a GC poll after the callback's transition back to native code, which crashes the process.
     [UnmanagedCallersOnly]
-    private static void* Reallocate(nint handle, void* block, nuint oldSize, nuint newSize) =>
+    private static nint Reallocate(nint handle, nint block, nint oldSize, nint newSize) =>
         From(handle)._memory.Reallocate(block, oldSize, newSize);
 
     [UnmanagedCallersOnly]
@@ -252,24 +283,50 @@ internal sealed unsafe class LuaInterpreter : IDisposable
 #pragma warning restore CA1031
         {
             _stack.Entries.Clear();
-            lua_settop(_thread, _stack.Count);
             // Force a time slice check, because throwing an exception takes as long as thousands of Lua instructions.
             _budget.Interrupt();
+            if (e is not (SliceEndedException or LuaErrorException))
+            {
+                // The stack must stay as it is, because removing the to-be-closed value of a TableShift would run Lua code.
+                _budget.Stop(e);
+                return 0;
+            }
+            lua_settop(_thread, _stack.Count);
             if (e is SliceEndedException)
                 return RequestRestart(function, instructions);
-            if (e is not LuaErrorException)
-                _budget.Stop(e);
-            else
-            {
-                PushString(_thread, Encoding.Latin1.GetBytes(e.Message));
-                Raise();
-            }
+            PushString(_thread, Encoding.Latin1.GetBytes(e.Message));
+            Raise();
             return 0;
         }
         finally
         {
             _budget.MayRestart = false;
         }
+    }
+
+    // Uses collectgarbage, because lua_gc takes the value as a variadic argument, which .NET cannot pass on every platform.
+    private void CollectEagerly()
+    {
+        _collectsEagerly = true;
+        lua_rawgeti(_main, Registry, (long)LuaRegistry.CollectGarbage);
+        PushString(_main, "setpause"u8);
+        lua_pushinteger(_main, EagerCollectionPercent);
+        Invariant.That(lua_pcallk(_main, 2, 0, 0, 0, 0) == LuaStatus.OK);
+    }
+
+    // Counts the arguments before they are copied, because a script can pass the same large string many times.
+    private void ReserveCommand()
+    {
+        var bytes = 0L;
+        for (var index = _stack.Top; index > 1; index--)
+        {
+            var isString = _stack.GetType(index) == LuaType.String;
+            bytes += RespParser.ArgumentOverheadBytes + (isString ? lua_rawlen(_thread, index) : LuaNumbers.MaxTextBytes);
+        }
+        if (bytes > _memory.MaxBytes)
+            throw CreateMemoryError(_memory.MaxBytes);
+        _commandBytes = bytes;
+        _memory.AddManagedBytes(bytes);
     }
 
     private int RequestRestart(LuaFunction function, long instructions)

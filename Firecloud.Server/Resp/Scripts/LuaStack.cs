@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Numerics;
 using System.Text;
 using KeraLua;
@@ -26,6 +27,7 @@ internal sealed class LuaErrorException(string message) : Exception(message);
 /// Gives library functions access to their arguments and results on the Lua stack, using Lua 5.1's conversion rules. The methods
 /// enforce the script's limits, and throw .NET exceptions instead of raising Lua errors.
 /// </summary>
+[SuppressMessage("Design", "CA1001", Justification = "The view owns no memory.")]
 internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memory, LuaBudget budget)
 {
     /// <summary>Lua 5.1's limit on the number of values on the stack of a C function.</summary>
@@ -40,7 +42,14 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
 
     public LuaBudget Budget => budget;
 
-    public ScriptBuffer Buffer { get; } = new(memory.MaxBytes);
+    public LuaAllocator Memory => memory;
+
+    public ScriptBuffer Buffer { get; } = new(memory, budget);
+
+    /// <summary>Gets the view through which a library function reads a Lua string as memory.</summary>
+    public NativeMemoryView Input { get; } = new();
+
+    public TableShift Shift { get; } = new();
 
     /// <summary>Gets the entries of the maps that are being encoded. A nested map's entries follow those of its parent.</summary>
     public List<MapEntry> Entries { get; } = [];
@@ -89,6 +98,9 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
 
     /// <summary>Charges the script's instruction budget for processing one value of the given size.</summary>
     public void ChargeValue(long bytes = 0) => budget.Charge(InstructionsPerValue + (bytes / BytesPerInstruction));
+
+    /// <summary>Charges the script's instruction budget for the size of a value that has already been charged.</summary>
+    public void ChargeBytes(long bytes) => budget.Charge(bytes / BytesPerInstruction);
 
     public LuaErrorException BadArgument(int position, string reason) =>
         new($"bad argument #{position} to '{FunctionName}' ({reason})");
@@ -148,7 +160,8 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     /// </summary>
     public int PushBuffer()
     {
-        Reserve(2L * Buffer.Length);
+        CheckLimit(2L * Buffer.Length);
+        memory.ChargeInAdvance(Buffer.Length);
         PushString(thread, Buffer.Span);
         return 1;
     }
@@ -174,7 +187,7 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     {
         // Check only at powers of two, because Lua doubles the size of a table's array part when it is full.
         if (count > byte.MaxValue && BitOperations.IsPow2(count))
-            Reserve(Math.Min(count * ValueBytes, memory.Bytes));
+            CheckLimit(Math.Min(count * ValueBytes, memory.StateBytes));
     }
 
     /// <summary>Pops a key and a value, and stores them in the table that is directly below them on the Lua stack.</summary>
@@ -196,13 +209,20 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
             throw LuaInterpreter.CreateMemoryError(memory.MaxBytes);
     }
 
-    /// <summary>Stops the script if allocating the given number of bytes would exceed its memory limit.</summary>
+    /// <summary>Checks the memory limit and charges the client before the Lua state grows by the given number of bytes.</summary>
     public void Reserve(long bytes)
     {
-        if (memory.Bytes + bytes <= memory.MaxBytes)
+        CheckLimit(bytes);
+        memory.ChargeInAdvance(bytes);
+    }
+
+    /// <summary>Stops the script if allocating the given number of bytes would exceed its memory limit.</summary>
+    public void CheckLimit(long bytes)
+    {
+        if (memory.CanStore(bytes))
             return;
         _ = lua_gc(main, LuaGC.Collect);
-        if (memory.Bytes + bytes > memory.MaxBytes)
+        if (!memory.CanStore(bytes))
             throw LuaInterpreter.CreateMemoryError(memory.MaxBytes);
         budget.Check();
     }

@@ -104,9 +104,7 @@ internal static class MessagePackLibrary
         if (offset > text.Length)
             throw new LuaErrorException($"Start offset {offset} greater than input length {text.Length}.");
         var isAll = limit == 0 && offset == 0;
-        lua.Buffer.Write(text[(int)offset..]);
-        lua.ChargeValue(lua.Buffer.Length);
-        var reader = new MessagePackReader(lua.Buffer.Memory);
+        var reader = new MessagePackReader(lua.Input.Wrap(text[(int)offset..]));
         var count = 0;
         try
         {
@@ -165,6 +163,7 @@ internal static class MessagePackLibrary
                 break;
             case MessagePackType.String:
                 lua.Push(reader.TryReadStringSpan(out var text) ? text : reader.ReadStringSequence()!.Value.ToArray());
+                lua.ChargeBytes(text.Length);
                 break;
             case MessagePackType.Boolean:
                 lua_pushboolean(lua.L, reader.ReadBoolean() ? 1 : 0);

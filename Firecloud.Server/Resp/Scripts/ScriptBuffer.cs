@@ -13,23 +13,26 @@ namespace Firecloud.Server.Resp.Scripts;
 internal readonly record struct MapEntry(int Start, int End, Range Name, LuaType KeyType = LuaType.String, double Number = 0);
 
 /// <summary>Holds the string or the response that a library function is building, up to the memory limit of a script.</summary>
-internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
+/// <remarks>The bytes are in the interpreter's native heap, so a span of them is invalid after the buffer has grown.</remarks>
+internal sealed unsafe class ScriptBuffer(LuaAllocator memory, LuaBudget budget) : IBufferWriter<byte>
 {
     private const int InitialBytes = 4096;
     private const int MaxIdleBytes = 128 << 10;
 
-    // Use a private pool, because ArrayPool.Shared retains large arrays per thread and per core, outside any memory limit.
-    private static readonly ArrayPool<byte> Pool = ArrayPool<byte>.Create(maxArrayLength: 1 << 20, maxArraysPerBucket: 8);
+    // A large Lua string starts 24 bytes after a page boundary. Copying to it from a boundary is ten times slower on AMD Zen.
+    private const int OffsetBytes = 256;
 
-    private byte[] _bytes = Pool.Rent(InitialBytes);
+    private nint _block = memory.ResizeBuffer(block: 0, InitialBytes);
 
     public int Length { get; set; }
 
-    public int Capacity => _bytes.Length;
+    public int Capacity { get; private set; } = InitialBytes - OffsetBytes;
 
-    public ReadOnlySpan<byte> Span => _bytes.AsSpan(0, Length);
+    public ReadOnlySpan<byte> Span => Bytes[..Length];
 
-    public ReadOnlyMemory<byte> Memory => _bytes.AsMemory(0, Length);
+    private Span<byte> Bytes => new((byte*)_block + OffsetBytes, Capacity);
+
+    private NativeMemoryView View { get; } = new();
 
     /// <summary>Clears the buffer, and shrinks it if it has grown large.</summary>
     public void Trim()
@@ -48,14 +51,14 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
     {
         Ensure(count);
         Length += (int)count;
-        return _bytes.AsSpan(Length - (int)count, (int)count);
+        return Bytes.Slice(Length - (int)count, (int)count);
     }
 
     /// <summary>
     /// Sorts the map entries at the end of the buffer by key. Lua's iteration order differs between interpreters, but scripts
     /// expect equal tables to have equal encodings.
     /// </summary>
-    public void Sort(Span<MapEntry> entries, LuaBudget budget)
+    public void Sort(Span<MapEntry> entries)
     {
         var start = entries[0].Start;
         try
@@ -72,23 +75,25 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
         {
             ExceptionDispatchInfo.Throw(budgetFailure);
         }
-        var copy = Pool.Rent(Length - start);
-        Span[start..].CopyTo(copy);
+        var sorted = Append(Length - start);
         Length = start;
         foreach (var entry in entries)
-            Write(copy.AsSpan(entry.Start - start, entry.End - entry.Start));
-        Pool.Return(copy);
+        {
+            Bytes[entry.Start..entry.End].CopyTo(sorted[(Length - start)..]);
+            Length += entry.End - entry.Start;
+        }
+        sorted.CopyTo(Bytes[start..]);
     }
 
     public void Advance(int count) => Length += count;
 
-    public Memory<byte> GetMemory(int sizeHint = 0)
+    public Memory<byte> GetMemory(int sizeHint = 0) => View.Wrap(GetSpan(sizeHint));
+
+    public Span<byte> GetSpan(int sizeHint = 0)
     {
         Ensure(Math.Max(1, sizeHint));
-        return _bytes.AsMemory(Length);
+        return Bytes[Length..];
     }
-
-    public Span<byte> GetSpan(int sizeHint = 0) => GetMemory(sizeHint).Span;
 
     private int Compare(MapEntry left, MapEntry right) =>
         left.KeyType != right.KeyType ? left.KeyType - right.KeyType
@@ -97,17 +102,21 @@ internal sealed class ScriptBuffer(long maxBytes) : IBufferWriter<byte>
 
     private void Ensure(long count)
     {
-        if (count > maxBytes - Length)
-            throw LuaInterpreter.CreateMemoryError(maxBytes);
         if (count > Capacity - Length)
-            Resize((int)Math.Max(Length + count, Math.Min(2L * Capacity, maxBytes)));
+            Grow(count);
     }
 
-    private void Resize(int minBytes)
+    private void Grow(long count)
     {
-        var previous = _bytes;
-        _bytes = Pool.Rent(minBytes);
-        previous.AsSpan(0, Length).CopyTo(_bytes);
-        Pool.Return(previous);
+        if (count > memory.MaxBytes - Length)
+            throw LuaInterpreter.CreateMemoryError(memory.MaxBytes);
+        Resize((int)Math.Max(OffsetBytes + Length + count, Math.Min(2L * (OffsetBytes + Capacity), memory.MaxBytes)));
+        budget.ThrowIfStopped();
+    }
+
+    private void Resize(int blockBytes)
+    {
+        _block = memory.ResizeBuffer(_block, blockBytes);
+        Capacity = blockBytes - OffsetBytes;
     }
 }

@@ -32,7 +32,12 @@ internal static class TableEntries
     public static void AddEntry(LuaStack lua, MapEntry entry)
     {
         if (lua.Entries.Count == lua.Entries.Capacity)
-            lua.Reserve((2L * lua.Entries.Capacity * Unsafe.SizeOf<MapEntry>()) + lua.Buffer.Length);
+        {
+            // The list doubles its capacity.
+            var growthBytes = (long)lua.Entries.Capacity * Unsafe.SizeOf<MapEntry>();
+            lua.CheckLimit((2 * growthBytes) + lua.Buffer.Length);
+            lua.Memory.AddManagedBytes(growthBytes);
+        }
         lua.Entries.Add(entry);
     }
 
@@ -43,8 +48,8 @@ internal static class TableEntries
         if (entries.Length > 1)
         {
             lua.ChargeValue(lua.Buffer.Length - entries[0].Start);
-            lua.Reserve(2L * lua.Buffer.Length);
-            lua.Buffer.Sort(entries, lua.Budget);
+            lua.CheckLimit(2L * lua.Buffer.Length);
+            lua.Buffer.Sort(entries);
         }
         CollectionsMarshal.SetCount(lua.Entries, first);
     }

@@ -11,9 +11,10 @@ namespace Firecloud.Server.Resp.Scripts;
 /// thread-safe.
 /// </summary>
 /// <param name="settings">The limits of a script.</param>
+/// <param name="maxIdleBytes">The maximum total size of the interpreters that are kept for later scripts.</param>
 /// <param name="work">The queue for expensive computation.</param>
 [SuppressMessage("Design", "CA1001", Justification = "The semaphore creates no wait handle.")]
-internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
+internal sealed class UserScripts(ScriptSettings settings, long maxIdleBytes, FairWorkQueue work)
 {
     /// <summary>The maximum number of scripts that one user runs at the same time.</summary>
     public static readonly int MaxRunning = Math.Max(8, Environment.ProcessorCount);
@@ -27,6 +28,7 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
     private readonly Dictionary<string, Script> _cache = new(StringComparer.OrdinalIgnoreCase);
     private readonly Stack<LuaInterpreter> _idle = new();
     private long _cachedBytes;
+    private long _idleBytes;
     private TimeSpan _used;
     private TimeSpan _usedInline;
     private bool _isClosed;
@@ -84,7 +86,10 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
         lock (_lock)
         {
             if (_idle.TryPop(out var idle))
+            {
+                _idleBytes -= idle.MemoryBytes;
                 return idle;
+            }
         }
         // Check before the constructor is entered, because the runtime may bind its native calls at that point.
         LuaLibrary.ThrowIfUnavailable();
@@ -97,8 +102,10 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
         var isReusable = interpreter.TryReset();
         lock (_lock)
         {
-            if (isReusable && !_isClosed && _idle.Count < MaxRunning)
+            var fits = _idle.Count < MaxRunning && _idleBytes + interpreter.MemoryBytes <= maxIdleBytes;
+            if (isReusable && fits && !_isClosed)
             {
+                _idleBytes += interpreter.MemoryBytes;
                 _idle.Push(interpreter);
                 return;
             }

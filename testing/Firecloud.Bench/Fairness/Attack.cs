@@ -1,5 +1,6 @@
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Stores;
+using Firecloud.TestSupport.Clients;
 
 namespace Firecloud.Bench.Fairness;
 
@@ -39,6 +40,9 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
                     ["SCAN", "0", "COUNT", "1000"],
                 ]
             )),
+        new("script-tables", SameNode, a => RunScriptAsync(a, AbusiveScripts.ShrinkTables)),
+        new("script-strings", SameNode, a => RunScriptAsync(a, AbusiveScripts.KeepScatteredStrings)),
+        new("script-collisions", SameNode, a => RunScriptAsync(a, AbusiveScripts.ShiftAmongCollidingKeys)),
         new("http-connections", Http, HoldConnectionsAsync),
         new("http-bodies", Http, SendSlowBodiesAsync),
         new("http-watchers", [.. Http, Probe.HttpWatch], AbandonWatchesAsync),
@@ -114,6 +118,9 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
                 await attacker.SendAsync(writer, writes, attacker.Stop);
             }));
     }
+
+    private static Task RunScriptAsync(Attacker attacker, string script) =>
+        FloodAsync(attacker, User.Reader, 8, Repeat(1, _ => ["EVAL_RO", script, "0"]));
 
     private static Task RunLargeTransactionsAsync(Attacker attacker)
     {

@@ -73,14 +73,10 @@ internal sealed class ServerProcess : IAsyncDisposable
     public double CpuSeconds => ParseCpuSeconds(File.ReadAllText($"/proc/{Id}/stat"));
 
     /// <summary>Gets the resident set size of the process in bytes, including shared memory.</summary>
-    public long ResidentBytes
-    {
-        get
-        {
-            var line = File.ReadLines($"/proc/{Id}/status").First(l => l.StartsWith("VmRSS:", StringComparison.Ordinal));
-            return 1024 * ParseNumber(line.Split(' ', StringSplitOptions.RemoveEmptyEntries)[1]);
-        }
-    }
+    public long ResidentBytes => ReadStatusBytes("VmRSS:");
+
+    /// <summary>Gets the largest <see cref="ResidentBytes"/> since the process has started.</summary>
+    public long PeakResidentBytes => ReadStatusBytes("VmHWM:");
 
     /// <summary>Starts Firecloud.Host with the given arguments.</summary>
     public static ServerProcess StartHost(params string[] arguments) => Start(Command.Host(arguments));
@@ -189,6 +185,12 @@ internal sealed class ServerProcess : IAsyncDisposable
             server.Kill();
         Task.WaitAll([.. servers.Select(server => server.Exited)], TimeSpan.FromSeconds(10));
         WorkDirectory.RemoveAll();
+    }
+
+    private long ReadStatusBytes(string label)
+    {
+        var line = File.ReadLines($"/proc/{Id}/status").First(l => l.StartsWith(label, StringComparison.Ordinal));
+        return 1024 * ParseNumber(line.Split(' ', StringSplitOptions.RemoveEmptyEntries)[1]);
     }
 
     private static double ParseCpuSeconds(string stat)

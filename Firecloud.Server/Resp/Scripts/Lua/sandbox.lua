@@ -468,9 +468,18 @@ local function raise(holder)
   error(failure)
 end
 
+local function finish_shift(holder)
+  local list, value = holder[1], holder[2]
+  holder[1], holder[2] = nil, nil
+  repeat until host.shift(list, value)
+end
+
 -- These are the entries of LuaRegistry.
+local failure_holder, shift_holder = setmetatable({}, { __close = raise }), setmetatable({}, { __close = finish_shift })
 local registry = debug.getregistry()
-for i, entry in ipairs({ setmetatable({}, { __close = raise }), readonly, string.format, run, {} }) do registry[3 + i] = entry end
+for i, entry in ipairs({ failure_holder, readonly, string.format, run, {}, shift_holder, collectgarbage }) do
+  registry[3 + i] = entry
+end
 
 -- LuaBudget installs this hook to stop a script that cannot be suspended. Unlike a managed hook, it may raise an error.
 debug.sethook(thread, function() error("The script was stopped.", 0) end, "", 1)
