@@ -89,6 +89,14 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
             Assert.InRange(node.CpuSeconds - secondsBefore, 0, 7);
         });
 
+    // The commands take 30 MB, but the requests for their keys would together exceed the heap.
+    [Fact]
+    public Task Node_serves_another_user_when_many_connections_send_commands_with_many_keys()
+    {
+        string[] command = ["DEL", .. Enumerable.Range(0, 450).Select(i => $"k{i}")];
+        return WhileServingAsync(() => AttackAsync(2500, Encode([command, command, command])));
+    }
+
     [Fact]
     [Trait("Category", "Soak")]
     public Task Node_completes_or_refuses_large_writes_from_2000_connections() =>

@@ -61,6 +61,26 @@ public sealed class OverloadTests(RangeServerFixture fixture)
         }
     }
 
+    // Only 8 of these reads fit into the gateway.
+    [Fact]
+    public async Task Concurrent_reads_of_many_keys_that_together_exceed_the_gateway_take_turns()
+    {
+        const int Connections = 40;
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            "memory = 8 MiB",
+            "firecloud.advanced.gateway { memory = 4 MiB, window = 64 KiB }",
+            [1]
+        );
+        var clients = await Task.WhenAll(Enumerable.Range(0, Connections).Select(_ => cluster.ConnectAsync()));
+        string[] command = ["MGET", .. Enumerable.Range(0, 1000).Select(i => $"k{i}")];
+
+        var responses = await Task.WhenAll(clients.Select(client => client.ExecuteAsync(command)));
+
+        Assert.All(responses, response => Assert.StartsWith("[nil, nil", response, StringComparison.Ordinal));
+        foreach (var client in clients)
+            await client.DisposeAsync();
+    }
+
     [Fact, Trait("Category", "Extended")]
     public async Task Pipelined_SETRANGE_commands_are_done_or_refused_while_another_user_writes()
     {

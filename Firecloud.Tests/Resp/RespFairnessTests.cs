@@ -145,6 +145,44 @@ public sealed class RespFairnessTests
     }
 
     [Fact]
+    public async Task Server_delays_only_commands_with_many_keys_when_a_user_has_too_many_keys_in_progress()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync("PING");
+        var pool = cluster.Resp(0).KeyReservations;
+        var account = cluster.Resp(0).Clients.Single().Account;
+        string[] words = [.. Enumerable.Repeat("k", 1000)];
+        Assert.True(pool.TryAcquire(account.Flow.Principal, pool.Capacity / 2));
+
+        var manyKeys = client.ExecuteAsync(["EXISTS", .. words]);
+
+        await Polling.UntilAsync(() => account.Usage > 0);
+        await using var other = await cluster.ConnectAsync();
+        Assert.Equal(":1000", await other.ExecuteAsync(["RPUSH", "k", .. words]));
+        pool.Release(account.Flow.Principal, pool.Capacity / 2);
+        Assert.Equal(":1000", await manyKeys.WaitAsync(MaxWait));
+        await Polling.UntilAsync(() => pool.Used == 0 && account.Usage == 0);
+    }
+
+    [Fact]
+    public async Task Server_throttles_a_client_that_sends_blank_lines()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        await using var client = await cluster.ConnectAsync();
+        var work = cluster.Resp(0).Work;
+        Task<string?> response;
+        using (await OccupyAsync(work))
+        {
+            await client.SendAsync([.. Enumerable.Repeat((byte)'\n', 4000), .. "GET k\r\n"u8]);
+            response = client.ReadAsync();
+            await Polling.UntilAsync(() => work.Count > 0);
+            Assert.False(response.IsCompleted);
+        }
+        Assert.Equal("nil", await response);
+    }
+
+    [Fact]
     public async Task Server_throttles_clients_that_send_large_commands_instead_of_evicting_them()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(

@@ -170,6 +170,8 @@ public sealed class RespParserTests
             var input = new ReadOnlySequence<byte>(bytes, at, end - at);
             var status = parser.TryRead(ref input, out var command);
             at = end - (int)input.Length;
+            if (status == ParseStatus.Skipped)
+                continue;
             if (status == ParseStatus.Command)
                 commands.Add(command);
             else if (status == ParseStatus.Invalid || end == bytes.Length)

@@ -53,6 +53,7 @@ internal sealed class ClientOutput(
         {
             ChargeUnflushed(written);
             connection.Account.Reservation.BeginWaitForClient();
+            reader.BeginWaitForClient();
         }
         var result = flush.IsCompletedSuccessfully ? flush.Result : await WaitForFlushAsync(flush.AsTask());
         ChargeUnflushed(0);

@@ -1,6 +1,7 @@
 using System.Buffers;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using Microsoft.AspNetCore.Connections;
 
@@ -14,10 +15,16 @@ namespace Firecloud.Server.Resp.Connections;
 internal sealed class CommandReader(ClientInput input, RespServer server, ClientAccount account)
 {
     private const int MaxUnreservedCommands = 32;
+    private const int MaxUnreservedKeys = 64;
+
+    // Commands with up to this many arguments are limited only by their number.
+    private const int MaxShortArguments = 4;
 
     private readonly RespParser _parser = new(server.Settings.MaxQueryBytes, CommandTable.SizeRule);
     private readonly MemoryReservation _largeCommand = new(account, server.InputReservations);
     private readonly MemoryReservation _longPipeline = new(account, server.CommandReservations);
+    private readonly MemoryReservation _manyKeys = new(account, server.KeyReservations);
+    private long _keyBytes; // The memory of _manyKeys, which stays charged if a stalled or blocked client loses the reservation.
     private long _chargedBytes;
     private long _unparsedBytes;
 
@@ -62,7 +69,8 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
         // Parse one command at a time before authentication, because a login changes the limits for the commands that follow.
         _parser.IsUnauthenticated = isUnauthenticated;
         var hasMore = Parse(ref remaining, isUnauthenticated ? 1 : Math.Min(MaxUnreservedCommands, server.Settings.MaxPipeline));
-        if (hasMore && !isUnauthenticated && !remaining.IsEmpty)
+        var isLongPipeline = hasMore && Commands.Count == MaxUnreservedCommands && !remaining.IsEmpty;
+        if (isLongPipeline)
         {
             // Reserve capacity before parsing the rest of a long pipeline. Many queued command objects would cause GC pauses that
             // make other members suspect this node. The wait needs no timeout, because a reservation lasts at most a second.
@@ -80,6 +88,8 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
             _largeCommand.EndWaitForClient();
         input.Advance(buffer, remaining, hasMore, isUnauthenticated);
         Charge(_unparsedBytes);
+        if (!isUnauthenticated && CountKeys() is > MaxUnreservedKeys and var keys)
+            await ReserveKeysAsync(keys);
         return hasMore;
     }
 
@@ -108,32 +118,75 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
     public void Release()
     {
         _parser.Release();
+        _keyBytes = 0;
         if (Commands.Count > 0)
             ReleaseReservations();
         Commands.Clear();
         Charge(Math.Max(_unparsedBytes, input.ReadAheadBytes));
     }
 
+    /// <summary>Lets the user's other commands with many keys proceed if this client does not read its responses.</summary>
+    public void BeginWaitForClient() => _manyKeys.BeginWaitForClient();
+
     public void ReleaseReservations()
     {
         _largeCommand.Release();
         _longPipeline.Release();
+        _manyKeys.Release();
+    }
+
+    // Returns the number of keys that the parsed commands, except the short ones, can have in progress together.
+    private int CountKeys()
+    {
+        var longArguments = 0;
+        foreach (var (arguments, _) in Commands)
+            longArguments += arguments.Length > MaxShortArguments ? arguments.Length : 0;
+        if (longArguments <= MaxUnreservedKeys)
+            return 0;
+        var total = 0;
+        var largest = 0;
+        foreach (var (arguments, _) in Commands)
+        {
+            var spec = arguments.Length > MaxShortArguments ? CommandTable.Find(arguments[0]) : null;
+            var keys = spec?.AcceptsArgumentCount(arguments.Length) == true ? spec.Keys.GetMaxCount(arguments) : 0;
+            total += keys;
+            largest = Math.Max(largest, keys);
+        }
+        // A batch runs as soon as it has max-pipeline operations.
+        return Math.Min(total, server.Settings.MaxPipeline + largest);
+    }
+
+    // A key takes two bytes of input, but hundreds of bytes in the connection and in the gateway while its command runs.
+    private async Task ReserveKeysAsync(int keys)
+    {
+        try
+        {
+            await _manyKeys.TryReplaceAsync((long)keys * RespRequest.EstimatedBytes, Timeout.InfiniteTimeSpan);
+        }
+        catch (OperationCanceledException) when (account.IsEvicted)
+        {
+            // Ignore the cancellation. The connection sends the eviction error instead of running the commands.
+        }
+        _keyBytes = _manyKeys.Amount;
+        Charge(_unparsedBytes);
     }
 
     // Charges the client for its parsed and unparsed input, and returns false if the client has been evicted.
-    private bool Charge(long unparsedBytes) => account.SetUsage(ref _chargedBytes, unparsedBytes + _parser.RetainedBytes);
+    private bool Charge(long unparsedBytes) =>
+        account.SetUsage(ref _chargedBytes, unparsedBytes + _parser.RetainedBytes + _keyBytes);
 
     // No memory is reserved for read-ahead input, so buffer it only while the server is far below its memory limit.
     private bool TryBufferInput(long bytes) =>
         Charge(bytes) && bytes < server.Settings.MaxQueryBytes && server.Budget.Memory.Bytes < server.Settings.MemoryBytes / 4;
 
-    // Returns true if parsing stopped at the command limit.
+    // Returns true if the rest of the buffer may contain more commands.
     private bool Parse(ref ReadOnlySequence<byte> buffer, int maxCommands)
     {
         while (Commands.Count < maxCommands)
         {
-            if (_parser.TryRead(ref buffer, out var command) != ParseStatus.Command)
-                return false;
+            var status = _parser.TryRead(ref buffer, out var command);
+            if (status != ParseStatus.Command)
+                return status == ParseStatus.Skipped;
             Commands.Add((command, _parser.Rejection));
             if (!HttpGuard.IsHttp(command))
                 continue;

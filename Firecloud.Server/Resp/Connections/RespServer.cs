@@ -74,8 +74,10 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         }
         MaxClients = limits.Clients;
         Limiter = new ConnectionLimiter(limits);
-        // Cap the pool at 16 MiB. Admitting more large commands would only make them queue later and lengthen GC pauses.
-        InputReservations = MemoryReservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
+        // Cap the pools at 16 MiB. Admitting more large commands would only make them queue later and lengthen GC pauses.
+        var poolBytes = Math.Min(settings.MemoryBytes / 4, 16 << 20);
+        InputReservations = MemoryReservation.CreatePool(poolBytes, Time);
+        KeyReservations = MemoryReservation.CreatePool(poolBytes, Time);
         CommandReservations = MemoryReservation.CreatePool(4L * settings.MaxPipeline, Time);
         Switchover = new Switchover(this);
         _tls = tls;
@@ -105,6 +107,9 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
 
     /// <summary>Gets the pool that limits the number of parsed commands in long pipelines.</summary>
     public FairSemaphore CommandReservations { get; }
+
+    /// <summary>Gets the pool from which connections reserve memory for the requests of commands with many keys.</summary>
+    public FairSemaphore KeyReservations { get; }
 
     public override CancellationToken Stopping => _stopping.Token;
 

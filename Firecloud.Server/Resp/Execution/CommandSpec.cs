@@ -72,6 +72,10 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
         return hasCount && RespNumber.TryParse(arguments[CountAt], out var count) && count > 0 ? arguments[CountAt + 1] : null;
     }
 
+    /// <summary>Returns an upper bound for the number of keys. A command with fixed key positions allocates no memory.</summary>
+    public int GetMaxCount(byte[][] arguments) =>
+        this is { Last: >= 0, CountAt: 0, FindInOptions: null } ? Last : GetKeys(arguments).Count();
+
     /// <summary>Extracts the keys from a command's arguments.</summary>
     /// <param name="arguments">The command name followed by its arguments.</param>
     public IEnumerable<byte[]> GetKeys(byte[][] arguments)

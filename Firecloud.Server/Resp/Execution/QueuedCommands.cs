@@ -8,9 +8,6 @@ internal sealed class QueuedCommands(IClientContext client)
 {
     private const string NotAllowed = "ERR Command not allowed inside a transaction.";
 
-    // The estimated memory that EXEC needs for each key of an ordinary command, in bytes.
-    private const int RequestBytes = 384;
-
     // The estimated memory that EXEC needs for each key of a script, in bytes. No request is created for such a key.
     private const int ScriptKeyBytes = 128;
 
@@ -65,7 +62,7 @@ internal sealed class QueuedCommands(IClientContext client)
         foreach (var key in spec.Keys.GetKeys(call.Arguments))
         {
             _keys.Add(key);
-            _bytes += spec.RunsScript ? ScriptKeyBytes : RequestBytes;
+            _bytes += spec.RunsScript ? ScriptKeyBytes : RespRequest.EstimatedBytes;
         }
         // Reject the command now only if the transaction is far above the key limit. Otherwise, let EXEC report the violation,
         // because many client libraries show only the error from EXEC.

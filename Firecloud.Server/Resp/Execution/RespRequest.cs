@@ -14,6 +14,9 @@ namespace Firecloud.Server.Resp.Execution;
 /// <param name="operation">The operation to perform on the key.</param>
 internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Operation operation) : ITrackedRequest
 {
+    /// <summary>The estimated memory that a running command needs for each of its keys, in bytes.</summary>
+    public const int EstimatedBytes = 384;
+
     private OperationResult _result;
 
     public Key Key => key;

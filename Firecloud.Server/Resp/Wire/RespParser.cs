@@ -18,6 +18,9 @@ internal enum ParseStatus
     /// <summary>A complete command was parsed.</summary>
     Command,
 
+    /// <summary>Several empty commands, such as blank lines, were skipped. The remaining input may contain commands.</summary>
+    Skipped,
+
     /// <summary>The input violates the protocol. The server returns an error and closes the connection.</summary>
     Invalid,
 }
@@ -48,6 +51,7 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
 
     private const int MaxRedisBulkBytes = 512 << 20;
     private const int MaxFastPathArguments = 8;
+    private const int MaxEmptyCommands = 8; // Bounds the time of one call, because a blank line is a single byte.
     private const int MaxInternedNameBytes = 64;
     private const int MaxKeptArguments = 3;
     private const int MaxKeptBytes = 1024;
@@ -129,12 +133,16 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
     {
         command = [];
         Rejection = null;
+        var startedCommands = 0;
         while (Error is null)
         {
             if (_argumentCount == 0)
             {
                 if (input.IsEmpty)
                     return ParseStatus.NeedsMore;
+                if (startedCommands == MaxEmptyCommands)
+                    return ParseStatus.Skipped;
+                startedCommands++;
                 if (!IsUnauthenticated && TryParseFast(input.FirstSpan, out command) is > 0 and var length)
                 {
                     input = input.Slice(length);
