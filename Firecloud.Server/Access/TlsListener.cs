@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Collections.Concurrent;
 using System.Net.Security;
+using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Hosting;
@@ -18,11 +19,9 @@ namespace Firecloud.Server.Access;
 /// </summary>
 /// <param name="tls">The certificates of the node.</param>
 /// <param name="handshakeTimeout">The time within which a client must complete the handshake.</param>
-/// <param name="onRejected">A callback that receives a message when a client certificate is rejected.</param>
-internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Action<string> onRejected)
+/// <param name="warnings">The log for rejected clients, or null.</param>
+internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, ClientWarnings? warnings)
 {
-    // The content type of the record with which every TLS client starts (RFC 8446, section 5.1).
-    private const byte HandshakeRecordType = 22;
     private static readonly TimeSpan RevalidationInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan CloseTimeout = TimeSpan.FromSeconds(1);
 
@@ -57,12 +56,21 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
             _ = RevalidateAsync(listen.ApplicationServices.GetRequiredService<IHostApplicationLifetime>().ApplicationStopping);
     }
 
-    private static Task StartHandshakeAsync(ConnectionContext context, ConnectionDelegate next)
+    private Task StartHandshakeAsync(ConnectionContext context, ConnectionDelegate next)
     {
         var transport = new HandshakeTransport(context, HandshakeTransport.SharedQueue);
         context.Features.Set(transport);
         context.Transport = transport;
+        var records = new TlsRecordReader(context, violation => Disconnect(context, violation));
+        context.Features.Set(records);
+        context.Transport = records;
         return next(context);
+    }
+
+    private void Disconnect(ConnectionContext context, string reason)
+    {
+        warnings?.LogWarning(308, $"Disconnected client {context.RemoteEndPoint}: {reason}");
+        context.Abort(new ConnectionAbortedException(reason));
     }
 
     private async Task SelectProtocolAsync(ConnectionContext context, ConnectionDelegate secure, ConnectionDelegate plain)
@@ -72,7 +80,7 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
         {
             using var timeout = new CancellationTokenSource(handshakeTimeout);
             var input = (await context.Transport.Input.ReadAsync(timeout.Token)).Buffer;
-            next = new SequenceReader<byte>(input).IsNext(HandshakeRecordType) ? secure : plain;
+            next = new SequenceReader<byte>(input).IsNext(TlsRecordMeter.HandshakeType) ? secure : plain;
             context.Transport.Input.AdvanceTo(input.Start);
         }
         catch (Exception e) when (e is OperationCanceledException or IOException)
@@ -119,6 +127,11 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
     {
         context.Features.Get<HandshakeTransport>()!.IsEstablished = true;
         await Task.Yield(); // The session must not occupy a handshake thread.
+        var stream = context.Features.Get<ISslStreamFeature>()!.SslStream;
+        var records = context.Features.Get<TlsRecordReader>()!;
+        records.Meter.OnEstablished(hasKeyUpdates: stream.SslProtocol >= SslProtocols.Tls13);
+        var input = TlsTransport.CreateInput(stream, records);
+        context.Transport = new TlsTransport(input, context.Transport.Output);
         if (context.Features.Get<AcceptedChain>() is { } chain)
             _sessions[context] = chain;
         try
@@ -129,11 +142,12 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
         {
             _sessions.TryRemove(context, out _);
         }
+        await input.CompleteAsync();
         try
         {
             // Kestrel sends no close_notify alert, without which OpenSSL clients report a truncated stream.
             await context.Transport.Output.CompleteAsync();
-            await context.Features.Get<ISslStreamFeature>()!.SslStream.ShutdownAsync().WaitAsync(CloseTimeout);
+            await stream.ShutdownAsync().WaitAsync(CloseTimeout);
         }
         catch (Exception e) when (e is IOException or OperationCanceledException or InvalidOperationException or TimeoutException)
         {
@@ -181,7 +195,7 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
     }
 
     private void Report(ConnectionContext context, string reason) =>
-        onRejected($"Rejected the certificate of client {context.RemoteEndPoint}: {reason}");
+        warnings?.LogWarning(310, $"Rejected the certificate of client {context.RemoteEndPoint}: {reason}");
 
     private sealed record AcceptedChain(string Pem, ClientTrust Trust, DateTimeOffset ValidUntil);
 }

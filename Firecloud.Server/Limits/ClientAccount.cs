@@ -26,7 +26,7 @@ internal interface IReclaimable
 }
 
 /// <summary>
-/// Charges the processor time and the memory of one Redis connection or HTTP request to its user. Any thread may charge memory,
+/// Charges the processor time and the memory of one connection or HTTP request to its user. Any thread may charge memory,
 /// but only one thread at a time may charge processor time.
 /// </summary>
 /// <param name="budget">The resources that all clients share.</param>
@@ -38,9 +38,14 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     // The penalty for rejected input. It is several times the real cost, so that such input can use only a fraction of a core.
     private const int NanosecondsPerRejectedByte = 8;
 
+    // The penalty for a TLS key update is also several times the real cost.
+    private const long NanosecondsPerKeyUpdate = 100_000;
+
     // The fixed processor time that is charged for socket reads and commands, and the time that each store operation refunds.
     private const long NanosecondsPerRead = 10_000;
     private const long NanosecondsPerReadByte = 4;
+    private const long NanosecondsPerTlsRecord = 1_000;
+    private const long NanosecondsPerHttpLine = 200;
     private const long NanosecondsPerCommand = 2_000;
     private const long CreditNanosecondsPerOperation = 50_000;
     private const long CreditNanosecondsPerByte = 8;
@@ -173,6 +178,15 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     /// <summary>Charges the overhead of reading and parsing input, and of flushing the output afterward.</summary>
     /// <param name="bytes">The size of the parsed input, in bytes.</param>
     public void ChargeRead(long bytes) => AddOverhead(NanosecondsPerRead + (bytes * NanosecondsPerReadByte));
+
+    /// <summary>Charges the overhead of decrypting TLS records.</summary>
+    /// <param name="records">The number of records.</param>
+    /// <param name="keyUpdates">The number of those records that may have been key updates.</param>
+    public void ChargeDecryption(long records, long keyUpdates) =>
+        AddOverhead((records * NanosecondsPerTlsRecord) + (keyUpdates * NanosecondsPerKeyUpdate));
+
+    /// <summary>Charges the overhead of parsing lines of HTTP, such as headers and the framing of chunks.</summary>
+    public void ChargeLines(long lines) => AddOverhead(lines * NanosecondsPerHttpLine);
 
     /// <summary>Charges the overhead of one command regardless of its outcome, and waits until the command may start.</summary>
     public Task AdmitCommandAsync()

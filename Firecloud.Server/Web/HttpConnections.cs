@@ -42,6 +42,13 @@ internal sealed class HttpConnection(ConnectionContext context)
 
     /// <summary>Gets or sets the credentials and the user of the latest login, or null if that login failed.</summary>
     public (string Credentials, Principal User)? Login { get; set; }
+
+    /// <summary>Closes the connection, even if it is waiting for processor time.</summary>
+    public void Abort()
+    {
+        context.Features.Get<ClientAccount>()?.Flow.Close();
+        context.Abort();
+    }
 }
 
 /// <summary>Limits the number of HTTP connections, and shares them fairly among users. This class is thread-safe.</summary>
@@ -60,6 +67,9 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
 
     /// <summary>Gets the function that creates the <see cref="HttpConnection.Presence"/> of a new connection, or null.</summary>
     public Func<ConnectionContext, ClientPresence>? CreatePresence { get; init; }
+
+    /// <summary>Gets the resources to which the input of a connection is charged, or null to charge nothing.</summary>
+    public ClientBudget? Budget { get; init; }
 
     public int Count
     {
@@ -88,7 +98,10 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
         TcpProgress.EnableKeepAlive(socket, peerTimeoutMs / 2);
         var connection = new HttpConnection(context) { Presence = CreatePresence?.Invoke(context) };
         context.Features.Set(connection);
-        Add(connection)?.Context.Abort();
+        // The input is charged to the address, because each request on a connection can belong to another user.
+        if (Budget is not null)
+            context.Features.Set(new ClientAccount(Budget, connection.Address, $"{connection.Address}"));
+        Add(connection)?.Abort();
         try
         {
             await next(context);

@@ -34,7 +34,7 @@ internal sealed class SpareProbeServer : IAsyncDisposable
         var address = await listen.ResolveAsync();
         var tls = ServerTls.LoadAndFollow(reloader, onLoaded: _ => { });
         var connections = new HttpConnections(WebServer.MaxConnections, settings.HttpPeerTimeoutMs);
-        var app = WebListener.CreateBuilder(settings, address, connections, tls, onCertificateRejected: _ => { }).Build();
+        var app = WebListener.CreateBuilder(settings, address, connections, tls, warnings: null).Build();
         app.Run(RespondAsync);
         var server = new SpareProbeServer(app, tls);
         try

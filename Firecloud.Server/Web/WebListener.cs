@@ -33,7 +33,7 @@ internal static class WebListener
         IPEndPoint address,
         HttpConnections connections,
         ServerTls? tls,
-        Action<string> onCertificateRejected
+        ClientWarnings? warnings
     )
     {
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
@@ -60,7 +60,8 @@ internal static class WebListener
                     listen.Use(next => context => connections.RunAsync(context, next));
                     // WebAccess requires TLS and the client certificate for all requests except the health probes.
                     if (tls is not null)
-                        new TlsListener(tls, HandshakeTimeout, onCertificateRejected) { AdmitsProbes = true }.AddTo(listen);
+                        new TlsListener(tls, HandshakeTimeout, warnings) { AdmitsProbes = true }.AddTo(listen);
+                    listen.Use(next => context => HttpInput.RunAsync(context, next));
                 });
             });
         return builder;

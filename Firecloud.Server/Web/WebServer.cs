@@ -41,16 +41,17 @@ internal sealed class WebServer : IAsyncDisposable
         _statusPoller = new ClusterStatusPoller(node, store.Nodes, store.Time);
         _metrics = new NodeMetrics(node, system.Time());
         _tls = tls;
-        Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs)
-        {
-            CreatePresence = connection => new ClientPresence(connection, node.Interruptions, node.Time),
-        };
         Memory = RequestAccount.CreateMemory(node.Settings.HttpMemoryBytes, system.Time());
         var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
         Work = new FairWorkQueue(node.Contention, system.Time());
         var budget = new ClientBudget(Work, new MemoryLimit(Memory.Capacity), Memory, timeout, system.Time());
+        Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs)
+        {
+            Budget = budget,
+            CreatePresence = connection => new ClientPresence(connection, node.Interruptions, node.Time),
+        };
         var warnings = new ClientWarnings(Logging.GetLogger(system, "http"), system.Time());
-        var builder = WebListener.CreateBuilder(node.Settings, address, Connections, tls, text => warnings.LogWarning(310, text));
+        var builder = WebListener.CreateBuilder(node.Settings, address, Connections, tls, warnings);
         builder.Services.AddRoutingCore();
         AddTelemetry(builder);
         _app = builder.Build();

@@ -63,6 +63,7 @@ internal sealed class RespConnection : IClientContext
             ReadsStopped = _readsStopped.Token,
             OnEvicted = OnEvicted,
         };
+        context.Features.Set(Account);
         _input = new ClientInput(context.Transport.Input);
         _reader = new CommandReader(_input, server, Account);
         _writer = new RespWriter(context.Transport.Output);

@@ -474,12 +474,9 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     private void ConfigurePipeline(ListenOptions listen, ServerTls? tls, ListenerMode mode)
     {
         listen.Use(next => context => HoldSlotAsync(context, next));
+        // The login timeout ends a slow handshake first. Kestrel's timeout would include the wait for a handshake thread.
         if (tls is not null)
-        {
-            // The login timeout ends a slow handshake first. Kestrel's timeout would include the wait for a handshake thread.
-            new TlsListener(tls, TimeSpan.FromHours(1), text => Warnings.LogWarning(310, text)).AddTo(listen);
-            listen.Use(next => context => TlsTransport.RunAsync(context, next));
-        }
+            new TlsListener(tls, TimeSpan.FromHours(1), Warnings).AddTo(listen);
         listen.Run(context => ServeAsync(context, mode));
     }
 }
