@@ -33,9 +33,9 @@ internal sealed class SecureCluster : IRespServers
     private readonly HttpClient _http;
     private Task _metricsCacheExpired = Task.CompletedTask;
 
-    private SecureCluster(string directory)
+    private SecureCluster(string directory, bool baseline)
     {
-        var host = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable);
+        var host = FirecloudNodes.GetHostDll(baseline ? FirecloudNodes.BaselineHostVariable : FirecloudNodes.HostVariable);
         var respPorts = FreePorts.Tcp(Nodes);
         var pki = new TestPki();
         _cluster = ProcessCluster.Create(
@@ -72,9 +72,9 @@ internal sealed class SecureCluster : IRespServers
 
     public WorkMeter Meter { get; }
 
-    public static async Task<SecureCluster> StartAsync(string directory)
+    public static async Task<SecureCluster> StartAsync(string directory, bool baseline = false)
     {
-        var secure = new SecureCluster(directory);
+        var secure = new SecureCluster(directory, baseline);
         for (var node = 0; node < Nodes; node++)
             secure._cluster.Start(node, environment: [new("FIRECLOUD__HTTP__LISTEN", $"127.0.0.1:{secure._httpPorts[node]}")]);
         await secure._cluster.UntilReadyAsync();

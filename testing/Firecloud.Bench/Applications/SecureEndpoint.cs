@@ -21,11 +21,14 @@ internal sealed record SecureEndpoint(int Port, TestPki Pki)
         };
 
     /// <summary>Returns the result of <c>INFO stats</c>.</summary>
-    public async Task<string> ReadStatisticsAsync()
+    public Task<string> ReadStatisticsAsync() => ExecuteAsync("INFO", "stats");
+
+    /// <summary>Runs a command on a new connection, and returns the text of its reply.</summary>
+    public async Task<string> ExecuteAsync(params string[] command)
     {
         using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(10));
         await using var client = await RespClient.ConnectAsync("127.0.0.1", Port, s => Pki.AuthenticateAsync(s), timeout.Token);
-        var replies = await client.PipelineAsync([User.Application.AuthCommand, ["INFO", "stats"]], timeout.Token);
+        var replies = await client.PipelineAsync([User.Application.AuthCommand, command], timeout.Token);
         return replies[1].IsError ? throw new IOException($"{replies[0].Text} {replies[1].Text}") : replies[1].Text;
     }
 }

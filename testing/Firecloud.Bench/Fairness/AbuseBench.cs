@@ -24,11 +24,15 @@ internal static class AbuseBench
 
     private static readonly TimeSpan MaxSettleTime = TimeSpan.FromSeconds(2);
     private static readonly Contender Nodes = new("Firecloud", async _ => await MultiUserCluster.StartAsync(PreloadAsync));
+    private static readonly Contender TlsNodes = new("Firecloud, TLS", async _ =>
+        await MultiUserCluster.StartAsync(PreloadAsync, usesTls: true)
+    );
 
     // Each attack has its own stage number, so that all its runs finish before the next attack starts.
     private static IEnumerable<Row> CreateRows(Attack attack, int stage)
     {
-        var metric = Metric.Create<MultiUserCluster>(attack.Name, Nodes, (cluster, time) => MeasureAsync(cluster, attack, time));
+        var nodes = attack.UsesTls ? TlsNodes : Nodes;
+        var metric = Metric.Create<MultiUserCluster>(attack.Name, nodes, (cluster, time) => MeasureAsync(cluster, attack, time));
         metric = metric with { Stage = stage };
         foreach (var probe in attack.Probes)
             yield return new Row(attack.Name, metric[Attacked(probe)], metric[Quiet(probe)]) { Max = MaxLatencyRatio };

@@ -1,3 +1,4 @@
+using System.Text;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Stores;
 using Firecloud.TestSupport.Clients;
@@ -43,8 +44,23 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
         new("script-tables", SameNode, a => RunScriptAsync(a, AbusiveScripts.ShrinkTables)),
         new("script-strings", SameNode, a => RunScriptAsync(a, AbusiveScripts.KeepScatteredStrings)),
         new("script-collisions", SameNode, a => RunScriptAsync(a, AbusiveScripts.ShiftAmongCollidingKeys)),
+        new("many-keys", SameNode, a =>
+            FloodAsync(a, User.Reader, 500, Repeat(1, _ => ["EXISTS", .. Enumerable.Repeat("k", 1000)]))
+        ),
+        new("blank-lines", SameNode, SendBlankLinesAsync),
+        new("tls-key-updates", [.. SameNode, Probe.Livez], a => FloodTlsAsync(a, user: null, client => client.UpdateKeys(128)))
+        {
+            UsesTls = true,
+        },
+        new("tls-tiny-records", [.. SameNode, Probe.Livez], a =>
+            FloodTlsAsync(a, User.Reader, client => client.WriteBetweenKeyUpdates(new string('\n', 128)))
+        )
+        {
+            UsesTls = true,
+        },
         new("http-connections", Http, HoldConnectionsAsync),
         new("http-bodies", Http, SendSlowBodiesAsync),
+        new("http-chunks", [.. SameNode, Probe.Livez], SendTinyChunksAsync),
         new("http-watchers", [.. Http, Probe.HttpWatch], AbandonWatchesAsync),
         new("multi", SameNode, RunLargeTransactionsAsync),
         new("setrange", OtherNode, CreateLargeValuesAsync),
@@ -54,6 +70,9 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
 
     /// <summary>Gets a value indicating whether the attack guesses passwords and counts the wrong guesses.</summary>
     public bool GuessesPasswords { get; private init; }
+
+    /// <summary>Gets a value indicating whether the attack needs nodes with TLS.</summary>
+    public bool UsesTls { get; private init; }
 
     /// <summary>Gets the commands that preload the keys read by the attacks.</summary>
     public static IEnumerable<string[]> Preload =>
@@ -154,6 +173,33 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
         return attacker.FloodAsync(User.Writer, puts.Length, i => puts[i]);
     }
 
+    private static Task SendBlankLinesAsync(Attacker attacker)
+    {
+        var lines = Enumerable.Repeat((byte)'\n', MiB).ToArray();
+        return attacker.RepeatAsync(32, async _ =>
+        {
+            await using var client = await attacker.LogInAsync(User.Reader);
+            while (true)
+                await client.SendAsync(lines, attacker.Stop);
+        });
+    }
+
+    // Half of the connections use the HTTP listener, which has no login before a complete request.
+    private static Task FloodTlsAsync(Attacker attacker, User? user, Action<RawTlsClient> addRecords) =>
+        attacker.RepeatAsync(8, async worker =>
+        {
+            var isHttp = worker % 2 == 0;
+            using var client = await attacker.OpenTlsAsync(isHttp);
+            if (user is not null && !isHttp)
+                client.Write($"{string.Join(' ', user.AuthCommand)}\r\n");
+            while (true)
+            {
+                addRecords(client);
+                await client.FlushAsync(attacker.Stop);
+                await Task.Yield();
+            }
+        });
+
     private static Task HoldConnectionsAsync(Attacker attacker) => attacker.RepeatAsync(256, async worker =>
         {
             using var connection = await attacker.OpenHttpAsync(address: worker);
@@ -176,6 +222,18 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
             }
             attacker.Outcomes.Add(await response);
         });
+
+    private static Task SendTinyChunksAsync(Attacker attacker)
+    {
+        const string headers = "GET /livez HTTP/1.1\r\nHost: 127.0.0.1\r\nTransfer-Encoding: chunked\r\n\r\n";
+        var request = Encoding.ASCII.GetBytes($"{headers}{string.Concat(Enumerable.Repeat("1\r\nx\r\n", 150_000))}0\r\n\r\n");
+        return attacker.RepeatAsync(64, async worker =>
+        {
+            using var connection = await attacker.OpenHttpAsync(address: worker);
+            while (true)
+                await connection.SendAsync(request, attacker.Stop);
+        });
+    }
 
     // Opens as many watches as the node allows (32 by default) and stops responding on their connections. Whenever the node
     // closes one of the watches, the attacker opens another.

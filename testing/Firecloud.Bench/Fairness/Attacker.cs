@@ -45,6 +45,10 @@ internal sealed class Attacker(MultiUserCluster cluster, CancellationToken stop)
     public Task<HttpConnection> OpenHttpAsync(int address = 0) =>
         HttpConnection.OpenAsync(cluster.HttpPorts[Node], 2 + address % 4, stop);
 
+    /// <summary>Completes a TLS handshake with the HTTP listener or the Redis protocol listener.</summary>
+    public Task<RawTlsClient> OpenTlsAsync(bool isHttp) =>
+        RawTlsClient.ConnectAsync((isHttp ? cluster.HttpPorts : cluster.RespPorts)[Node], stop);
+
     /// <summary>Runs concurrent workers, each of which repeats an action. The action receives the index of its worker.</summary>
     public Task RepeatAsync(int workers, Func<int, Task> action) =>
         Task.WhenAll(Enumerable.Range(0, workers).Select(worker => Task.Run(() => RepeatAsync(() => action(worker)))));

@@ -2,6 +2,7 @@ using Firecloud.Bench.Load;
 using Firecloud.Bench.Stores;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Fairness;
@@ -16,16 +17,18 @@ internal sealed class MultiUserCluster : IAsyncDisposable
     private const long HeapLimitBytes = 1536L << 20;
 
     private readonly ProcessCluster _cluster;
+    private readonly TestPki? _pki;
 
-    private MultiUserCluster()
+    private MultiUserCluster(bool usesTls)
     {
+        _pki = usesTls ? new TestPki() : null;
         _cluster = ProcessCluster.Create(
             new ProcessClusterOptions
             {
                 HostDll = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable),
                 OnDisk = true,
                 RespPorts = RespPorts,
-                Settings = User.FormatSetting(User.All),
+                Settings = $"{User.FormatSetting(User.All)}\n{_pki?.GetSettings(_pki.IssueServer())}",
             }
         );
         for (var node = 0; node < Nodes; node++)
@@ -44,9 +47,9 @@ internal sealed class MultiUserCluster : IAsyncDisposable
 
     /// <summary>Starts the nodes, waits until every node is serving, and runs the preload if there is one.</summary>
     /// <exception cref="SetupException">A node did not start.</exception>
-    public static async Task<MultiUserCluster> StartAsync(Func<MultiUserCluster, Task>? preloadAsync = null)
+    public static async Task<MultiUserCluster> StartAsync(Func<MultiUserCluster, Task>? preloadAsync = null, bool usesTls = false)
     {
-        var cluster = new MultiUserCluster();
+        var cluster = new MultiUserCluster(usesTls);
         try
         {
             await cluster.StartStoppedNodesAsync();
@@ -65,7 +68,8 @@ internal sealed class MultiUserCluster : IAsyncDisposable
     /// <exception cref="LoginRefusedException">The node refused the login.</exception>
     public async Task<RespClient> LogInAsync(int node, User user, CancellationToken cancellationToken)
     {
-        var client = await RespClient.ConnectAsync("127.0.0.1", RespPorts[node], cancellationToken: cancellationToken);
+        Func<Stream, Task<Stream>>? wrapStream = _pki is null ? null : stream => _pki.AuthenticateAsync(stream);
+        var client = await RespClient.ConnectAsync("127.0.0.1", RespPorts[node], wrapStream, cancellationToken);
         try
         {
             var reply = await client.ExecuteAsync(user.AuthCommand, cancellationToken);
@@ -115,7 +119,11 @@ internal sealed class MultiUserCluster : IAsyncDisposable
         await StartStoppedNodesAsync();
     }
 
-    public ValueTask DisposeAsync() => _cluster.DisposeAsync();
+    public async ValueTask DisposeAsync()
+    {
+        await _cluster.DisposeAsync();
+        _pki?.Dispose();
+    }
 
     private async Task StartStoppedNodesAsync()
     {

@@ -4,7 +4,7 @@ using Firecloud.TestSupport.Processes;
 namespace Firecloud.Bench.Load;
 
 /// <summary>Runs redis-benchmark, which ships with Redis and serves as an independent load generator.</summary>
-/// <param name="command">The command to benchmark: SET or GET.</param>
+/// <param name="command">The command to benchmark: SET, GET, or a command with arguments that spaces separate.</param>
 /// <param name="clients">The number of connections, each with one command in flight.</param>
 internal sealed class RedisBenchmark(string command, int clients)
 {
@@ -46,9 +46,11 @@ internal sealed class RedisBenchmark(string command, int clients)
         Requests += requests;
         var options = string.Create(
             CultureInfo.InvariantCulture,
-            $"-p {port} -t {command} -c {clients} -n {requests} -r {Workload.DefaultKeys} -d {Workload.DefaultBytes} --csv"
+            $"-p {port} -c {clients} -n {requests} -r {Workload.DefaultKeys} -d {Workload.DefaultBytes} --csv"
         );
-        var finished = await Command.RunAsync(Command.Program("redis-benchmark", [.. options.Split(' '), .. connectionOptions]));
+        string[] test = command.Contains(' ', StringComparison.Ordinal) ? command.Split(' ') : ["-t", command];
+        string[] arguments = [.. options.Split(' '), .. connectionOptions, .. test];
+        var finished = await Command.RunAsync(Command.Program("redis-benchmark", arguments));
         return ParseThroughput(finished.Output + finished.Errors);
     }
 }

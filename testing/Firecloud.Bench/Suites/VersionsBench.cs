@@ -19,6 +19,8 @@ internal static class VersionsBench
 
     private const int ReadsPerBatch = 16;
     private const double MinUnpipelinedRatio = 0.95;
+    private const string SmallScript = "return redis.call('GET', KEYS[1])";
+    private const string SmallScriptSha = "d3c21d0c2b9ca22f82737626a27bcaf5d288f99f";
 
     private static Row[] CreateRows(Plan plan)
     {
@@ -26,12 +28,18 @@ internal static class VersionsBench
         var baseline = new FirecloudContenders("Baseline", directory =>
             FirecloudNodes.StartAsync(directory, onDisk: plan.InMemory != true, baseline: true)
         );
+        var currentTls = CreateTlsContender("Firecloud, TLS", baseline: false);
+        var baselineTls = CreateTlsContender("Baseline, TLS", baseline: true);
         return
         [
             .. Compare("set", build => Run(build.AllNodes, Puts), MinUnpipelinedRatio),
             .. Compare("get", build => Run(build.AllNodes, Gets), MinUnpipelinedRatio),
             CompareCpu("set-cpu", Puts),
             CompareCpu("get-cpu", Gets),
+            // The puts come first, so that the keys exist when the gets run.
+            CompareTlsCpu("tls-get-cpu", "SET"),
+            CompareTlsCpu("tls-get-cpu", "GET"),
+            CompareTlsCpu("tls-script-cpu", $"EVALSHA {SmallScriptSha} 1 key:__rand_int__"),
             CompareNoOpCpu("miss-cpu", "EXISTS of an absent key", key => ["EXISTS", $"absent:{key}"]),
             CompareNoOpCpu("condition-cpu", "SETNX of a stored key", key => ["SETNX", RequestLoad.Data.KeyText(key), "v"]),
             CompareNoOpCpu("delete-cpu", "DEL of an absent key", key => ["DEL", $"absent:{key}"]),
@@ -70,6 +78,14 @@ internal static class VersionsBench
         Row CompareCpu(string id, Workload workload) =>
             Row.Ratio(id, Run(current.Owner, workload), Run(baseline.Owner, workload), ServerCpu);
 
+        Row CompareTlsCpu(string id, string command) =>
+            Row.Ratio(
+                id,
+                RunRedisBenchmark(currentTls, command, Gets.Clients),
+                RunRedisBenchmark(baselineTls, command, Gets.Clients),
+                ServerCpu
+            );
+
         Row CompareNoOpCpu(string id, string title, Func<int, string[]> createCommand)
         {
             Metric Create(FirecloudContenders build) => new CommandLoad(title, key => [createCommand(key)]).ToMetric(build.Owner);
@@ -93,6 +109,13 @@ internal static class VersionsBench
                 quantity
             );
     }
+
+    private static Contender CreateTlsContender(string name, bool baseline) => new(name, async stores =>
+        {
+            var cluster = await SecureCluster.StartAsync(stores.CreateDirectory(), baseline);
+            await cluster.Master.ExecuteAsync("SCRIPT", "LOAD", SmallScript);
+            return cluster;
+        });
 
     private static CommandLoad CreateReads(string title, int keyCount)
     {
