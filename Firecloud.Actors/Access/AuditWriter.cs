@@ -44,7 +44,8 @@ internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider
     /// <summary>The length of the interval over which refusal logging is rate-limited, in milliseconds.</summary>
     public const int IntervalMs = 10_000;
 
-    private const int MaxArgumentsPerLine = 8;
+    /// <summary>The maximum number of arguments in one line. The entry for a refused command has only one line.</summary>
+    public const int MaxArgumentsPerLine = 8;
 
     private readonly LogLimiter<(string User, IPAddress? Source)> _refusals = new(IntervalMs);
     private readonly HashSet<IPAddress> _sources = []; // Tracked to enforce MaxAddresses.

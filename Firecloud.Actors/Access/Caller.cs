@@ -96,9 +96,28 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
                 : PageKeys.Contains(request.Key.Span)
                     ? DatabaseKeys.TrimPrefix(PageKeys.GetCollectionKey(request.Key.Span)).ToArray()
                 : GetKeyOrLockName(request.Key.Bytes)
-        )
-        ?? GetCommitDenial(request)
-        ?? GetSnapshotDenial(request);
+        ) ?? (FindForbiddenKey(request) is { } key ? DescribeKeyDenial(GetKeyOrLockName(key)) : null);
+
+    /// <summary>Returns the first key of a snapshot read or a commit that is outside the caller's prefixes, or null.</summary>
+    /// <remarks>Nodes apply the writes of a commit with full rights, so a forged commit could change other users' keys.</remarks>
+    public byte[]? FindForbiddenKey(Request request)
+    {
+        if (Principal.Prefixes.Count == 0)
+            return null;
+        foreach (var key in request.Operation.SnapshotKeys ?? [])
+        {
+            if (!Principal.CanSeeKey(DatabaseKeys.ToName(key.Bytes)))
+                return key.Bytes;
+        }
+        if (request.DecodeCommit() is not { } commit)
+            return null;
+        foreach (var key in commit.Writes.Select(write => write.Key).Concat(commit.Reads.Select(read => read.Key)))
+        {
+            if (!Principal.CanSeeKey(GetKeyOrLockName(key.Bytes)))
+                return key.Bytes;
+        }
+        return null;
+    }
 
     /// <summary>Returns a denial reason if the caller may read none of the keys in an interval, and otherwise null.</summary>
     public string? GetDenial(KeyInterval interval, RangeScope scope) =>
@@ -131,30 +150,6 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
 
     private static byte[] GetKeyOrLockName(byte[] key) =>
         LockNames.IsLockKey(key) ? KeyNames.Get(key).ToArray() : DatabaseKeys.ToName(key);
-
-    // Checks that the caller may write every key listed in a transaction's commit record. Nodes apply those writes with full
-    // rights, so a forged record could otherwise change other users' keys.
-    private string? GetCommitDenial(Request request)
-    {
-        if (Principal.Prefixes.Count == 0 || request.DecodeCommit() is not { } commit)
-            return null;
-        foreach (var key in commit.Writes.Select(write => write.Key).Concat(commit.Reads.Select(read => read.Key)))
-        {
-            if (GetDenial(AccessLevel.Write, GetKeyOrLockName(key.Bytes)) is { } denial)
-                return denial;
-        }
-        return null;
-    }
-
-    private string? GetSnapshotDenial(Request request)
-    {
-        foreach (var key in request.Operation.SnapshotKeys ?? [])
-        {
-            if (GetDenial(AccessLevel.Read, DatabaseKeys.ToName(key.Bytes)) is { } denial)
-                return denial;
-        }
-        return null;
-    }
 
     private string DescribeKeyDenial(byte[]? key) =>
         $"Permission denied: {AuditWriter.FormatArgument(key ?? [])} is outside the key prefixes of user {Principal.Name}. "

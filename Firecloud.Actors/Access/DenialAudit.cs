@@ -2,6 +2,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Timing;
@@ -12,6 +13,7 @@ namespace Firecloud.Actors.Access;
 internal sealed class DenialAudit(ActorSystem system)
 {
     private const string Unknown = "(unknown)";
+    private const string Transaction = "Transaction";
 
     private readonly AuditWriter _writer = new(Logging.GetLogger(system, "clients"), "requests", system.Time());
 
@@ -20,6 +22,13 @@ internal sealed class DenialAudit(ActorSystem system)
     /// </summary>
     public void Log(NodeContext node, Caller caller, string operation, ReadOnlySpan<byte> key = default) =>
         Log(node, caller.Principal.Name, Caller.DescribeAddress(system, caller.Requester), operation, key);
+
+    /// <summary>Logs a denied request. A request with several keys is logged with the key that caused the denial.</summary>
+    public void Log(NodeContext node, Caller caller, Request request)
+    {
+        var operation = TransactionKeys.IsSlot(request.Key.Span) ? Transaction : $"{request.Operation.Kind}";
+        Log(node, caller, operation, request.ForbiddenKey ?? request.Key.Bytes);
+    }
 
     /// <summary>Logs a message that was dropped without being decoded, because clients may not send it.</summary>
     /// <param name="node">The local node.</param>
@@ -36,7 +45,7 @@ internal sealed class DenialAudit(ActorSystem system)
             return;
         var isSlot = TransactionKeys.IsSlot(key);
         var name =
-            isSlot ? "Transaction"
+            isSlot ? Transaction
             : LockNames.IsLockKey(key) ? $"Lock.{operation}"
             : PageKeys.Contains(key) ? $"Page.{operation}"
             : operation;

@@ -114,6 +114,8 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     // The key of a commit record (slot) is never logged, because a client that knows it can forge the outcome of a transaction.
     private (string Name, Key[] Keys)? DescribeSlotWrite(RemoteRequest remote, Reply? reply, string principal, bool isRefused)
     {
+        if (remote.Request.ForbiddenKey is { } forbidden)
+            return (TransactionName, [new Key(forbidden)]);
         var commit = remote.Request.DecodeCommit();
         Key[] keys = [.. commit?.Writes.Select(write => write.Key) ?? []];
         if (isRefused)

@@ -87,7 +87,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _authorizer = new RequestAuthorizer(Context.System, node.Settings.Security.Audit);
         _telemetry = new CoordinatorTelemetry(node.Counters);
         _startupRequests = new StartupRequestBuffer(NowMs);
-        _replies = new ReplyQueue(_fastPath.HasCapacity, SendReplyBatch);
+        _replies = new ReplyQueue(_fastPath.HasCapacity, SendReplyBatch)
+        {
+            IsMember = address => _node.IsMemberAddress(address) || _node.IsCellAddress(address),
+            MaxClientBytes = AvailableMemory.GetFraction(256 << 20, divisor: 8),
+        };
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
         var gateway = settings.Gateway with
@@ -134,6 +138,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case Frame frame:
                 OnFrame(frame); // Continues in OnRemoteMessage.
+                frame.Release();
                 break;
             case ReplicaResponse response:
                 OnReplicaResponse(response);
@@ -334,6 +339,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void SendReplyBatch(IActorRef gateway, ReplyBatch batch)
     {
         _telemetry.Traces.End(batch);
+        if (gateway is FrameRef { Client.Handle: null })
+            return; // The client's association has closed, and encoding its queued replies could take seconds.
         batch = _node.TestHooks?.FilterReplies(batch) ?? batch;
         // The transport applies backpressure only to frames that are sent through its own wrapper of an actor reference. The
         // gateway's reference may come directly from Akka, so wrap it first.
@@ -427,12 +434,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private void Decode(Frame frame, IActorRef sender, Caller caller)
     {
-        if (!_node.TryDecode(frame, out var message))
+        if (!_node.TryDecode(frame, isFromClient: caller.Requester.Principal is not null, out var message))
         {
             _node.Counters.CountBadFrame();
             return;
         }
-        frame.Release();
         OnRemoteMessage(message, frame, sender, caller);
     }
 

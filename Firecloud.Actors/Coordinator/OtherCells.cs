@@ -72,7 +72,6 @@ internal sealed class OtherCells
             || _codec.DecodeOrNull(frame.Bytes.Span) is not { } message // The coordinator counts the frame as malformed.
         )
             return false;
-        frame.Release();
         return Links.TryHandle(from, message);
     }
 

@@ -16,9 +16,6 @@ namespace Firecloud.Actors.Coordinator;
 /// <param name="auditKind">The configured audit level.</param>
 internal sealed class RequestAuthorizer(ActorSystem system, AuditKind auditKind)
 {
-    // The client library sends at most 500 requests in a frame, so it never reaches this limit.
-    private const int MaxRequestsPerClientFrame = 1024;
-
     private readonly ActorSystem _system = system;
     private readonly DenialAudit _denials = new(system);
 
@@ -36,21 +33,13 @@ internal sealed class RequestAuthorizer(ActorSystem system, AuditKind auditKind)
     /// <summary>Returns the batch with its invalid and forbidden requests marked, or null if it must be dropped.</summary>
     public RequestBatch? Authorize(NodeContext node, RequestBatch batch, Caller caller)
     {
-        if (!caller.IsMember)
-        {
-            if (batch.Requests.Count > MaxRequestsPerClientFrame)
-            {
-                node.Counters.CountBadFrame();
-                return null;
-            }
-            if (WriteAudit?.MustDiscard(batch) == true)
-                return null;
-        }
+        if (!caller.IsMember && WriteAudit?.MustDiscard(batch) == true)
+            return null;
         batch = RequestValidation.MarkInvalid(batch, caller, node.Limits);
         for (var i = 0; i < batch.Requests.Count; i++)
         {
             if (batch.Requests[i] is { IsDenied: true } denied && !IsInWriteAudit(denied))
-                _denials.Log(node, caller, $"{denied.Operation.Kind}", denied.Key.Span);
+                _denials.Log(node, caller, denied);
         }
         return batch;
     }

@@ -23,7 +23,12 @@ internal static class RequestValidation
             if (error is null)
                 continue;
             marked ??= [.. batch.Requests];
-            marked[i] = request with { ValidationError = error, IsDenied = denial is not null };
+            marked[i] = request with
+            {
+                ValidationError = error,
+                IsDenied = denial is not null,
+                ForbiddenKey = denial is null ? null : caller.FindForbiddenKey(request),
+            };
         }
         return marked is null ? batch : batch with { Requests = marked };
     }

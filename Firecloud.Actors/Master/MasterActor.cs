@@ -93,6 +93,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         {
             case Frame frame:
                 OnFrame(frame);
+                frame.Release();
                 break;
             case StatusRequest:
                 OnStatusRequest(remote: null);

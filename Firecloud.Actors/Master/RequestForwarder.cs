@@ -25,17 +25,17 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
     private readonly DenialAudit _denials = new(system);
 
     // The latest status request to each member. All requesters share it until it completes.
-    private readonly Dictionary<ActorPath, (Task<object?> Response, Dictionary<Address, int> Waiters)> _statuses = [];
+    private readonly Dictionary<ActorPath, (Task<object?> Response, Dictionary<string, int> Waiters)> _statuses = [];
 
     /// <summary>Forwards a request, and sends the member's response to the requester.</summary>
     public void Forward(NodeContext node, ForwardRequest request, IActorRef requester, Caller caller)
     {
-        var client = requester.Path.Address;
+        var client = caller.Requester.Principal ?? caller.Principal.Name;
         var kind = Codec.PeekKind(request.Request);
         var isAllowed =
             kind == MessageKind.StatusRequest
             || (kind == MessageKind.SnapshotRequest && caller.Principal.Level == AccessLevel.Admin);
-        if (!isAllowed || !node.TryDecode(new Frame(request.Request), out var message))
+        if (!isAllowed || !node.TryDecode(new Frame(request.Request), isFromClient: !caller.IsMember, out var message))
         {
             if (!isAllowed)
                 _denials.Log(node, caller, "Forward");

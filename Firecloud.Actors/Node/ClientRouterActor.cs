@@ -24,34 +24,39 @@ internal sealed class ClientRouterActor(
 {
     private readonly DenialAudit _denials = new(Context.System);
     private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
+    private readonly ClientBacklogs _backlogs = new(node.Settings.Limits);
 
-    // Log denied messages directly in the callback. Sending them to this actor would let a flood of them fill its mailbox.
-    protected override void PreStart() => _peers.OnClientDenied = client => _denials.LogDropped(node, client);
+    protected override void PreStart()
+    {
+        // Log denied messages directly in the callback. Sending them to this actor would let a flood of them fill its mailbox.
+        _peers.OnClientDenied = client => _denials.LogDropped(node, client);
+        _peers.GetMaxClientMessageBytes = name =>
+            ClientFrames.GetMaxBytes(node.Settings.Limits, node.Settings.Access.ForClientSecret(name).Level);
+    }
 
     protected override void OnReceive(object message)
     {
-        var frame = message as Frame;
-        frame?.MayBeFromClient = true;
-        switch (frame is null ? 0 : Codec.PeekKind(frame.Bytes.Span))
+        var peer = _peers.Find(Sender.Path.Address);
+        if (message is not Frame frame || ClientFrames.GetService(Codec.PeekKind(frame.Bytes.Span)) is not { } service)
         {
-            case MessageKind.Requests or MessageKind.RequestReport:
-                coordinator.Forward(message);
-                break;
-            case MessageKind.StatusRequest or MessageKind.ConfigurationRequest or MessageKind.ForwardRequest:
-                master.Forward(message);
-                break;
-            case MessageKind.RangeRequest:
-                ranges.Forward(message);
-                break;
-            case MessageKind.WatchRequest:
-                watch.Forward(message);
-                break;
-            default:
-                node.Counters.CountBadFrame();
-                var peer = _peers.Find(Sender.Path.Address);
-                if (node.Settings.Access.HasSecret && peer is not { Client: null })
-                    _denials.LogDropped(node, peer);
-                break;
+            node.Counters.CountBadFrame();
+            if (node.Settings.Access.HasSecret && peer is not { Client: null })
+                _denials.LogDropped(node, peer);
+            return;
         }
+        frame.MayBeFromClient = true;
+        // The senders that cannot be identified share one backlog.
+        var isUnlimited = peer is { Client: null } || !node.Settings.Access.HasSecret;
+        if (isUnlimited || _backlogs.TryAdd(peer?.Client ?? "", service, frame))
+            GetActor(service).Forward(frame);
     }
+
+    private IActorRef GetActor(ClientService service) =>
+        service switch
+        {
+            ClientService.Coordinator => coordinator,
+            ClientService.Master => master,
+            ClientService.Ranges => ranges,
+            _ => watch,
+        };
 }

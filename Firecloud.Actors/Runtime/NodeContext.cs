@@ -431,7 +431,10 @@ internal sealed class NodeContext
         Codec.PeekEpoch(frame.Bytes.Span) is not 0 and var epoch && epoch != Configuration.Epoch;
 
     /// <summary>Decodes a frame. Returns false if the frame is malformed or comes from another cluster or epoch.</summary>
-    public bool TryDecode(Frame frame, out object message)
+    public bool TryDecode(Frame frame, out object message) => TryDecode(frame, frame.MayBeFromClient, out message);
+
+    /// <summary>Decodes a frame whose sender is known. The frame of a client has a limited number of items.</summary>
+    public bool TryDecode(Frame frame, bool isFromClient, out object message)
     {
         message = "";
         var senderClusterId = Codec.PeekClusterId(frame.Bytes.Span);
@@ -439,7 +442,7 @@ internal sealed class NodeContext
             return false;
         try
         {
-            message = _codec.Decode(frame.Bytes.Span);
+            message = _codec.Decode(frame.Bytes.Span, isFromClient);
             return true;
         }
         catch (MalformedBytesException e)

@@ -77,6 +77,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
                 break;
             case Frame frame:
                 OnFrame(frame, now);
+                frame.Release();
                 break;
             case GetCompleted completed:
                 _reader.OnGetCompleted(completed.Get, completed.Result, now);

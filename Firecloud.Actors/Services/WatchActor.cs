@@ -48,6 +48,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
                 break;
             case Frame frame:
                 OnFrame(frame, now);
+                frame.Release();
                 break;
             case GetCompleted completed:
                 _hub.OnReadCompleted(completed.Key, completed.Result, now);
@@ -99,7 +100,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     {
         if (caller.Restrict(ref request) is { } denial)
         {
-            _denials.Log(_node, caller, "Watch", request.Prefix);
+            _denials.Log(_node, caller, "Watch", request.Filter is [var first, ..] ? first : request.Prefix);
             Sender.Tell(_node.Encode(AdminReply.Denied(denial)), Self);
         }
         else

@@ -175,7 +175,8 @@ internal sealed class AccessPolicy
             _defaultClient.Revoke();
     }
 
-    private Principal ForClientSecret(string name) =>
+    /// <summary>Returns the principal of the client secret with the given name.</summary>
+    public Principal ForClientSecret(string name) =>
         Users.ByName.TryGetValue(name, out var user) ? user.Passwordless.User
         : name == KeyRing.DefaultClientName ? _defaultClient.User
         : new Principal(name, AccessLevel.None, []);

@@ -51,14 +51,8 @@ public sealed class LargeValueTests(ITestOutputHelper output)
     private void PrintSummary(ProcessCluster cluster, string action, Stopwatch clock, int done, int count) =>
         output.WriteLine(
             $"{done} of {count} MiB {action} in {clock.Elapsed.TotalSeconds:0.0} s; running nodes: {string.Join(' ', cluster.RunningNodes)}; "
-                + $"peak memory: {string.Join(' ', cluster.RunningNodes.Select(i => $"{GetPeakMemory(cluster.Node(i).Id)}"))}"
+                + $"peak memory: {string.Join(' ', cluster.RunningNodes.Select(i => $"{cluster.Node(i).PeakResidentBytes >> 20} MiB"))}"
         );
-
-    private static string GetPeakMemory(int process) =>
-        File.ReadLines($"/proc/{process}/status")
-            .First(l => l.StartsWith("VmHWM", StringComparison.Ordinal))
-            .Split(':')[1]
-            .Trim();
 
     private static string Logs(ProcessCluster cluster) =>
         string.Join('\n', Enumerable.Range(0, 4).Select(i => $"---- node {i}\n{cluster.Node(i).Log}"));

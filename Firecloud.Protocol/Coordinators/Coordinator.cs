@@ -52,7 +52,10 @@ internal sealed class Coordinator
     private readonly ulong _boot;
     private readonly GatewayTable _gateways;
     private readonly ResendChallenges _challenges;
-    private readonly HashSet<GatewayPeer> _gatewaysWithReplies = [];
+    private readonly Dictionary<GatewayPeer, List<Reply>> _replies = [];
+
+    // The gateways share these lists. A client can fill the gateway table, and a list per entry would keep its largest capacity.
+    private readonly Stack<List<Reply>> _unusedReplyLists = [];
     private readonly ForwardedRequests _forwardedRequests;
     private readonly ClientRequestQueue _clientRequests;
     private readonly LockResolver _resolver;
@@ -505,12 +508,13 @@ internal sealed class Coordinator
         Proposer.Refreshes.Complete(output);
         if (_context.Agreement.TakeRequest() is { } agreement)
             output.Add(new(Destination.Replica, [_self], agreement));
-        foreach (var peer in _gatewaysWithReplies)
+        foreach (var (peer, replies) in _replies)
         {
-            foreach (var part in Batching.Split(Drain(peer.Replies), _limits.FrameSize))
+            foreach (var part in Batching.Split(Drain(replies), _limits.FrameSize))
                 output.Add(new(Destination.Gateway, [], new ReplyBatch(_self, part)) { Gateway = peer.ReplyTo });
+            _unusedReplyLists.Push(replies);
         }
-        _gatewaysWithReplies.Clear();
+        _replies.Clear();
         if (onPaused is not null)
             output.Add(new(Destination.Host, [], onPaused));
         return output;
@@ -617,8 +621,12 @@ internal sealed class Coordinator
         // gateway retries the request instead of refusing it.
         if (reply.Status == ReplyStatus.NoQuorum && _context.NowMs < _epochGraceEndMs)
             reply = reply with { Status = ReplyStatus.NotReady };
-        peer.Replies.Add(reply);
-        _gatewaysWithReplies.Add(peer);
+        if (!_replies.TryGetValue(peer, out var replies))
+        {
+            replies = _unusedReplyLists.TryPop(out var unused) ? unused : [];
+            _replies.Add(peer, replies);
+        }
+        replies.Add(reply);
     }
 
     private static T[] Drain<T>(List<T> list)

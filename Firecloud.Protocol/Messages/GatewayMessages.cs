@@ -32,6 +32,7 @@ internal sealed record Request(
 )
 {
     private CommitRecord? _commit;
+    private bool _isCommitDecoded;
 
     /// <summary>Gets the W3C traceparent value of the caller's activity, or null if the request is not traced.</summary>
     public string? TraceParent { get; init; }
@@ -54,14 +55,26 @@ internal sealed record Request(
     public bool IsDenied { get; init; }
 
     /// <summary>
+    /// Gets the first key of a denied snapshot read or commit that is outside the sender's rights, or null. This property is not
+    /// serialized.
+    /// </summary>
+    public byte[]? ForbiddenKey { get; init; }
+
+    /// <summary>
     /// Gets the number of times that the owner has retried this snapshot read because a key was not ready. This property is not
     /// serialized.
     /// </summary>
     public int SnapshotWaits { get; init; }
 
     /// <summary>Returns the commit that the request writes to a commit slot, or null. The result is cached.</summary>
-    public CommitRecord? DecodeCommit() =>
-        _commit ??= TransactionKeys.IsSlot(Key.Span) ? CommitRecord.Decode(Operation.Value) : null;
+    public CommitRecord? DecodeCommit()
+    {
+        if (_isCommitDecoded || !TransactionKeys.IsSlot(Key.Span))
+            return _commit;
+        _commit = CommitRecord.Decode(Operation.Value);
+        _isCommitDecoded = true;
+        return _commit;
+    }
 }
 
 /// <summary>Specifies how a coordinator may handle a request.</summary>

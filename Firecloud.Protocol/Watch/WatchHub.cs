@@ -11,6 +11,7 @@
 //
 // Watch requests and log pages may be delayed, duplicated or lost, but each get has exactly one result. The hosting actor drains
 // the output lists after each input.
+using System.Runtime.InteropServices;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -68,6 +69,11 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     // The maximum total size of the changed keys that one response lists for a resuming watcher.
     private const int MaxMissedKeyBytes = 1 << 20;
 
+    // The number of keys that one flush examines for the starting watchers of one principal before the others must wait. A
+    // request of a few bytes can resume from the oldest entry of every change log.
+    private const int MaxStartKeysPerFlush = 64 << 10;
+
+    private readonly Dictionary<string, long> _startKeysByPrincipal = [];
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly ChangeFeed[] _feeds = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new ChangeFeed())];
     private readonly WatchChannels _channels = new(limits);
@@ -172,8 +178,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             ReplayRecentEntries(channel);
         }
         channel.LastRequestMs = nowMs;
+        // A waiting request shares the channel's prefixes, because only the channels are limited to a small number.
         if (channel.CanContinueFrom(request.Channel, request.After))
-            channel.Waiting.Add((watcher, request, nowMs));
+            channel.Waiting.Add((watcher, request with { Prefix = channel.Prefix, Filter = channel.Filter }, nowMs));
         else
             QueueStart(channel, watcher, request.Token, nowMs);
     }
@@ -242,6 +249,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         if (IsIdle)
             return;
+        _startKeysByPrincipal.Clear();
         _reader.StartReads(nowMs);
         PollMembers(nowMs);
         var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
@@ -384,6 +392,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         foreach (var start in channel.PendingStarts.ToArray())
         {
+            if (_startKeysByPrincipal.GetValueOrDefault(GetPrincipal(start)) >= MaxStartKeysPerFlush)
+                continue;
             var responded = MembersWhere(f => f.CaughtUpNonce >= start.Nonce && nowMs - f.LastResponseMs < UnresponsiveAfterMs);
             if (!CanContinueWithoutGap(responded & WatchQuorumMembers))
                 continue;
@@ -394,7 +404,11 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 continue;
             // Delay the start of the watch until earlier writes are published, so that the watcher does not mistake them for new
             // changes.
-            start.UnsettledKeys ??= [.. _reader.PendingKeys.Where(p => channel.Covers(p.Key))];
+            if (start.UnsettledKeys is null)
+            {
+                start.UnsettledKeys = [.. _reader.PendingKeys.Where(p => channel.Covers(p.Key))];
+                CountStartKeys(start, start.UnsettledKeys.Count);
+            }
             if (start.UnsettledKeys.Exists(p => !p.IsSettled) && waitedMs < StartWaitForKeysMs)
                 continue;
             channel.HasStartedWatchers = true;
@@ -428,6 +442,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             if (!_rules.Watches.IsSameLog(position.LogId, feed.LogId) || !feed.RetainsFrom(position.Next))
                 continue;
             covered = covered.With(position.Member);
+            CountStartKeys(start, feed.Next - position.Next);
             foreach (var (_, change) in feed.EntriesFrom(position.Next))
             {
                 if (channel.Covers(change.Key))
@@ -439,6 +454,11 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         channel.ExcludedMembers = MembersWhere(_ => true) - covered;
         return [.. keys];
     }
+
+    private static string GetPrincipal(PendingWatchStart start) => start.Watcher.From.Principal ?? "";
+
+    private void CountStartKeys(PendingWatchStart start, long count) =>
+        CollectionsMarshal.GetValueRefOrAddDefault(_startKeysByPrincipal, GetPrincipal(start), out _) += count;
 
     private void RejectWatchers(WatchChannel channel, MemberSet responding) =>
         _channels.RejectAll(

@@ -27,6 +27,13 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     /// <summary>The format byte of a frame that includes the sender's epoch.</summary>
     public const byte FormatWithEpoch = 2;
 
+    /// <summary>The <see cref="ByteReader.MaxItems"/> of a frame from a client.</summary>
+    /// <remarks>
+    /// The client library stays below the limit. It sends either a single request, or a batch of at most 48 KiB in which each
+    /// item takes at least one byte.
+    /// </remarks>
+    public const int MaxClientItems = 64 << 10;
+
     private const int HeaderLength = 10;
 
     private const int MaxCachedWriterBytes = 256 * 1024;
@@ -44,7 +51,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     /// <summary>Encodes a message of one of the types listed in <see cref="MessageKind"/>.</summary>
     /// <param name="message">The message to encode.</param>
     /// <param name="clusterId">The sender's cluster ID, or 0 for clients and for nodes that do not belong to a cluster.</param>
-    /// <returns>The encoded frame, which <see cref="Decode"/> can read with the same member and shard counts.</returns>
+    /// <returns>The encoded frame, which <see cref="Decode(ReadOnlySpan{byte})"/> can read with the same member and shard counts.</returns>
     /// <exception cref="InvariantViolationException">
     /// The message contains an out-of-range value that the decoder would reject.
     /// </exception>
@@ -74,11 +81,16 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     /// <exception cref="MalformedBytesException">
     /// The frame is not a valid message. The caller must drop the frame and count it as malformed.
     /// </exception>
-    public object Decode(ReadOnlySpan<byte> frame)
+    public object Decode(ReadOnlySpan<byte> frame) => Decode(frame, isFromClient: false);
+
+    /// <summary>Decodes a frame into a message. The frame of a client may have at most <see cref="MaxClientItems"/>.</summary>
+    /// <inheritdoc cref="Decode(ReadOnlySpan{byte})" path="/exception"/>
+    public object Decode(ReadOnlySpan<byte> frame, bool isFromClient)
     {
         var reader = new ByteReader(frame, IsEpochScoped(PeekKind(frame)) ? memberCount : Votes.MaxMembers, shardCount)
         {
             AllowsForeignBallots = AllowsForeignBallots,
+            MaxItems = isFromClient ? MaxClientItems : long.MaxValue,
         };
         var format = reader.ReadByte();
         if (format is not (Format or FormatWithEpoch))

@@ -40,6 +40,9 @@ internal static class GatewayCodec
     // The length of a W3C traceparent header in version 00. Later versions of the header only append fields.
     private const int MaxTraceParentLength = 55;
 
+    // The number of items that a request counts as, so that a client's frame holds at most 1,024 requests.
+    private const int RequestWeight = Codec.MaxClientItems / 1024;
+
     private const byte SupportedModes = (byte)(
         RequestMode.AsOwner | RequestMode.MustOwn | RequestMode.Forward | RequestMode.RequireHigherBallot | RequestMode.NoWait
     );
@@ -57,7 +60,7 @@ internal static class GatewayCodec
     {
         var gateway = reader.ReadFixed64();
         var serial = reader.ReadVarint();
-        var requests = new Request[reader.ReadCount(14)];
+        var requests = new Request[reader.ReadCount(minItemBytes: 14, RequestWeight)];
         for (var i = 0; i < requests.Length; i++)
             requests[i] = ReadRequest(ref reader);
         return new RequestBatch(gateway, serial, requests);
@@ -169,6 +172,9 @@ internal static class GatewayCodec
         var isInRange = reader.TryReadBallot(out var firstAttemptBallot) & reader.TryReadVersion(out var floor);
         var key = reader.ReadKey();
         var operation = ReadOperation(ref reader, key, out var validationError);
+        // Validation decodes the commit later.
+        if (TransactionKeys.IsSlot(key.Span))
+            reader.CountItems(CommitRecord.GetMaxKeyCount(operation.Value));
         validationError ??= isInRange
             ? null
             : "The request contains a ballot or a minimum version that is out of range for this cluster.";
@@ -325,7 +331,7 @@ internal static class GatewayCodec
             : kind == OperationKind.Get && value is not null
                 ? Operation.Get with
                 {
-                    SnapshotKeys = SnapshotReadCodec.DecodeKeys(key, value),
+                    SnapshotKeys = SnapshotReadCodec.DecodeKeys(key, value, ref reader),
                 }
             : kind == OperationKind.Pull ? Operation.Pull(reader.ReadEpoch())
             : kind == OperationKind.Check ? TransactionCodec.ReadCheck(ref reader, (flags & SettlesKey) != 0)

@@ -17,10 +17,12 @@ internal static class SnapshotReadCodec
         return writer.ToArray();
     }
 
-    public static Key[] DecodeKeys(Key first, byte[] value)
+    public static Key[] DecodeKeys(Key first, byte[] value, ref ByteReader frame)
     {
         var reader = new ByteReader(value, 0, 0);
-        var keys = new Key[CheckCount(1 + reader.ReadCount(minItemBytes: 2))];
+        var count = CheckCount(1 + reader.ReadCount(minItemBytes: 2));
+        frame.CountItems(count);
+        var keys = new Key[count];
         for (var i = 0; i < keys.Length; i++)
             keys[i] = i == 0 ? first : reader.ReadKey();
         return keys;

@@ -54,8 +54,13 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
     {
         var name = user?.Name ?? Nobody;
         var source = user is null ? ConnectionLimiter.NormalizeAddress((clientAddress as IPEndPoint)?.Address) : null;
-        if (outcome != AuditWriter.WasRefused || _writer.AdmitRefusal(name, clientAddress, source))
-            _writer.Write(name, clientAddress, outcome, command, arguments);
+        var isRefused = outcome == AuditWriter.WasRefused;
+        if (isRefused && !_writer.AdmitRefusal(name, clientAddress, source))
+            return;
+        // A truncated entry starts with the forbidden keys, so that a client cannot hide them behind permitted ones.
+        if (isRefused && arguments.Count > AuditWriter.MaxArgumentsPerLine && user is { Prefixes.Count: > 0 })
+            arguments = [.. arguments.Where(key => !user.CanSeeKey(key)), .. arguments.Where(user.CanSeeKey)];
+        _writer.Write(name, clientAddress, outcome, command, arguments);
     }
 
     /// <summary>Writes an audit entry for an HTTP request. The caller must first check <see cref="Includes"/>.</summary>

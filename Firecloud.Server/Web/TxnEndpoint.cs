@@ -57,7 +57,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
             await audit.Output.WaitForAuditBacklogAsync(context.RequestAborted);
         try
         {
-            if (!await AuthorizeAsync(context, txn, mayWrite))
+            if (!await AuthorizeAsync(context, txn, mayWrite, OnForbiddenKey))
                 return;
             var size = EstimateSize(txn);
             await RequestAccount.Of(context).GrowToAsync(GetMemoryBytes(txn, bodyBytes, size), bodyBytes);
@@ -103,6 +103,12 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
             }
         }
 
+        void OnForbiddenKey(Key key)
+        {
+            isAudited = audit.Kind != AuditKind.Off;
+            written = [LockNames.TrimPrefix(key.Span).ToArray()];
+        }
+
         void Audit()
         {
             var connection = context.Connection;
@@ -136,7 +142,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
     }
 
     // Authorizes both the success and the failure branch up front, because the branch is chosen only after the keys are locked.
-    private async Task<bool> AuthorizeAsync(HttpContext context, Txn txn, bool mayWrite)
+    private async Task<bool> AuthorizeAsync(HttpContext context, Txn txn, bool mayWrite, Action<Key> onForbiddenKey)
     {
         var user = WebAccess.GetUser(context);
         var required = mayWrite ? AccessLevel.Write : AccessLevel.Read;
@@ -149,6 +155,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         {
             if (AccessPolicy.Authorize(user, required, LockNames.TrimPrefix(key.Span).ToArray()) == AccessDecision.Allowed)
                 continue;
+            onForbiddenKey(key);
             await JsonResponses.WriteErrorAsync(
                 context,
                 StatusCodes.Status403Forbidden,

@@ -11,6 +11,7 @@ using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Protocol.Wire;
 using Firecloud.Server.Kv739;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clients;
@@ -131,6 +132,54 @@ public sealed partial class AuditCoverageTests
             (await http.PostAsync(TxnEndpoint.Path, new StringContent(body))).Dispose();
         Assert.Equal(@"ran POST /api/v1/txn a\x20b c", ReadNextAuditEntry(inbox));
         Assert.Equal(@"was refused POST /api/v1/txn a\x20b c d", ReadNextAuditEntry(inbox));
+    }
+
+    [Theory]
+    [InlineData("admin")]
+    [InlineData("writes")]
+    public async Task Audit_log_names_the_forbidden_key_of_every_request_with_several_keys(string level)
+    {
+        var hash = PasswordHash.Create("a password"u8.ToArray(), 1000);
+        var security = $$"""
+
+            firecloud.security { audit = {{level}}, secrets = ["{{TestSecrets.Members}}"], users = ["app {{hash}} write a"] }
+            firecloud.security.client-secrets = [{ name = app, secret = "{{TestSecrets.Clients}}" }]
+            """;
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings + security);
+        var (resp, web) = (await cluster.StartRespServerAsync(0), await cluster.StartWebServerAsync(0));
+        using var inbox = Subscribe(cluster);
+        string[] keys = [.. Enumerable.Repeat("a", 9), "b"];
+        var (permitted, forbidden) = (new Key("a"), new Key("b"));
+
+        await using var forger = new ForgingClient(TestSecrets.Clients, cluster.GetEndpoint(0));
+        using var timeout = new CancellationTokenSource(Polling.Timeout);
+        var snapshot = SnapshotRead.TryCreate([permitted, forbidden], map: null)!;
+        await forger.SendAsync(ForgedFrames.Repeat(1, permitted, snapshot), 1, timeout.Token);
+        Assert.Equal("was refused Get b", ReadNextAuditEntry(inbox));
+
+        var commit = new CommitRecord(1, [new(permitted, default, [1], default, 0, 0)]) { Reads = [(forbidden, default)] };
+        var frame = ForgedFrames.Repeat(1, TransactionKeys.ForSlot(7), TransactionStep.CreateCommit(default, commit.Encode()));
+        await forger.SendAsync(frame, 1, timeout.Token);
+        Assert.Equal("was refused Transaction b", ReadNextAuditEntry(inbox));
+
+        await forger.SendAsync(
+            Codec.AnyCluster.Encode(new WatchRequest([], 0, 0, null) { Filter = [forbidden.Bytes] }),
+            1,
+            timeout.Token
+        );
+        Assert.Equal("was refused Watch b", ReadNextAuditEntry(inbox));
+
+        await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
+        await client.ExecuteAsync(["AUTH", "app", "a password"]);
+        await client.ExecuteAsync(["MGET", .. keys]);
+        Assert.Equal("was refused MGET b a a a a a a a and 2 more", ReadNextAuditEntry(inbox));
+
+        using var http = new HttpClient { BaseAddress = new Uri($"http://{web.Address}") };
+        http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
+        http.DefaultRequestHeaders.Authorization = new("Basic", Convert.ToBase64String("app:a password"u8));
+        const string Body = """{"then":[{"op":"put","key":"a","value":"x"},{"op":"get","key":"b"}]}""";
+        (await http.PostAsync(TxnEndpoint.Path, new StringContent(Body))).Dispose();
+        Assert.Equal("was refused POST /api/v1/txn b", ReadNextAuditEntry(inbox));
     }
 
     [Fact]
@@ -320,6 +369,6 @@ public sealed partial class AuditCoverageTests
         }
     }
 
-    [GeneratedRegex(@"Audit: (?:default|members|127\.0\.0\.1) at \S+ (.*)")]
+    [GeneratedRegex(@"Audit: (?:app|default|members|127\.0\.0\.1) at \S+ (.*)")]
     private static partial Regex AuditEntryPattern();
 }

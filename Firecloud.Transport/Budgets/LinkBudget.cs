@@ -34,6 +34,13 @@ internal sealed class LinkBudget(PeerMemoryLimit? budgets)
     /// <summary>Gets whether the session exceeded its memory budget and must be closed.</summary>
     public bool IsExceeded => Volatile.Read(ref _account) is { IsExceeded: true };
 
+    /// <summary>Gets the reason why a session that <see cref="IsExceeded"/> is closed, for the log.</summary>
+    public string CloseReason =>
+        Volatile.Read(ref _account)?.OversizedMessage is var (length, limit)
+            ? $"it announced a message of {length} bytes, but its rights and firecloud.limits allow at most {limit}"
+            : $"the memory budget set by advanced.client-buffers is exhausted and the client uses {ReservedBytes} bytes, "
+                + "which exceeds its fair share";
+
     /// <summary>Opens the memory account for a new session if the peer is a client.</summary>
     public void Open(bool isClient)
     {

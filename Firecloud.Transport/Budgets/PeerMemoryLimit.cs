@@ -1,9 +1,8 @@
 // Limits the memory that clients use on a node and the rate of their handshakes.
 //
-// All clients share one byte limit. Below the limit, every allocation succeeds. Above the limit, an allocation fails if the
-// client group exceeds its fair share, which is the limit divided by the number of groups. A group consists of the links of one
-// client secret at one IP address. A client that exhausts the memory therefore affects only itself. The total can reach twice the
-// limit, when one group holds the whole limit and every other group holds its share.
+// All clients share one byte limit. Below the limit, every allocation succeeds. Above the limit, a client group that exceeds its
+// fair share cannot allocate and loses sessions. A group consists of the links of one client secret at one IP address. A client
+// that exhausts the memory therefore affects only itself.
 //
 // The byte counters are lock-free because any thread can write messages.
 using System.Collections.Concurrent;
@@ -69,6 +68,9 @@ internal interface IByteAccount
     bool TryReserve(long bytes);
 
     void Release(long bytes);
+
+    /// <summary>Returns false if the peer may not send a message of the given length.</summary>
+    bool TryAdmitMessage(int length);
 }
 
 /// <summary>Enforces the memory limit that all clients share.</summary>
@@ -82,19 +84,32 @@ internal sealed class PeerMemoryLimit(long limitBytes)
     public const long AssociationBytes = 64 * 1024;
 
     private readonly ConcurrentDictionary<(KeyOwner Owner, ulong Host), ClientGroup> _groups = new();
+    private readonly ConcurrentDictionary<KeyOwner, int> _groupCounts = new();
+    private readonly Lock _groupsGate = new(); // Protects the changes to both dictionaries.
     private long _bytes;
+
+    /// <summary>Gets the function that returns the maximum message size for the name of a client, in bytes.</summary>
+    public Func<string, long> GetMaxMessageBytes { get; init; } = _ => long.MaxValue;
 
     /// <summary>Gets the total number of bytes that clients have reserved.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
     /// <summary>Gets or creates the object that tracks the resource usage of one client at one IP address.</summary>
-    public ClientGroup GetOrAddGroup(KeyOwner owner, ulong host) =>
-        _groups.GetOrAdd((owner, host), key => new ClientGroup(key.Owner, key.Host));
+    public ClientGroup GetOrAddGroup(KeyOwner owner, ulong host)
+    {
+        lock (_groupsGate)
+        {
+            if (_groups.TryAdd((owner, host), new ClientGroup(owner, host)))
+                _groupCounts[owner] = _groupCounts.GetValueOrDefault(owner) + 1;
+            return _groups[(owner, host)];
+        }
+    }
 
     /// <summary>
     /// Returns true if the budget currently allows a client to reserve the given number of bytes, without reserving them.
     /// </summary>
-    public bool CanReserve(ClientGroup group, long bytes) => Bytes + bytes <= limitBytes || group.Bytes + bytes <= FairShareBytes;
+    public bool CanReserve(ClientGroup group, long bytes) =>
+        Bytes + bytes <= limitBytes || group.Bytes + bytes <= GetFairShareBytes(group);
 
     /// <summary>Reserves bytes for a client group.</summary>
     /// <returns>
@@ -104,7 +119,7 @@ internal sealed class PeerMemoryLimit(long limitBytes)
     {
         var totalBytes = Interlocked.Add(ref _bytes, bytes);
         var groupBytes = group.Add(bytes);
-        if (totalBytes <= limitBytes || groupBytes <= FairShareBytes)
+        if (totalBytes <= limitBytes || groupBytes <= GetFairShareBytes(group))
             return true;
         Release(group, bytes);
         return false;
@@ -133,14 +148,26 @@ internal sealed class PeerMemoryLimit(long limitBytes)
     /// </summary>
     public void RemoveEmptyGroups()
     {
-        foreach (var (key, group) in _groups)
+        lock (_groupsGate)
         {
-            if (Volatile.Read(ref group.LinkCount) == 0 && group.Bytes == 0)
+            foreach (var (key, group) in _groups)
+            {
+                if (Volatile.Read(ref group.LinkCount) != 0 || group.Bytes != 0)
+                    continue;
                 _groups.TryRemove(key, out _);
+                _groupCounts[key.Owner]--;
+                _groupCounts.TryRemove(new KeyValuePair<KeyOwner, int>(key.Owner, 0));
+            }
         }
     }
 
-    private long FairShareBytes => limitBytes / Math.Max(1, _groups.Count);
+    // A group gets an equal share of the limit, or of its client's share if that is more. A client with many addresses therefore
+    // cannot reduce the share of another client.
+    private long GetFairShareBytes(ClientGroup group)
+    {
+        var shares = Math.Min(_groups.Count, _groupCounts.Count * _groupCounts.GetValueOrDefault(group.Owner, 1));
+        return limitBytes / Math.Max(1, shares);
+    }
 }
 
 /// <summary>Tracks the bytes reserved by one client session. Closing the account releases all remaining bytes.</summary>
@@ -151,11 +178,26 @@ internal sealed class SessionAccount(PeerMemoryLimit budgets, ClientGroup group)
     private readonly Lock _gate = new(); // Contended only if a thread writes while the session is closing.
     private long _reservedBytes;
     private bool _closed;
+    private bool _hasRefused;
 
     public long ReservedBytes => Interlocked.Read(ref _reservedBytes);
 
-    /// <summary>Gets whether a reservation has exceeded the memory budget, in which case the session must be closed.</summary>
-    public bool IsExceeded { get; private set; }
+    /// <summary>Gets whether the session exceeds the memory budget, in which case it must be closed.</summary>
+    /// <remarks>An idle session can also exceed the budget, because the shares shrink when groups are added.</remarks>
+    public bool IsExceeded => _hasRefused || !budgets.CanReserve(group, 0);
+
+    /// <summary>Gets the length of a refused message and the limit, or null if no message was too large.</summary>
+    public (int Length, long Limit)? OversizedMessage { get; private set; }
+
+    public bool TryAdmitMessage(int length)
+    {
+        var limit = budgets.GetMaxMessageBytes(group.Owner.Name);
+        if (length <= limit)
+            return true;
+        OversizedMessage = (length, limit);
+        _hasRefused = true;
+        return false;
+    }
 
     public bool TryReserve(long bytes)
     {
@@ -165,7 +207,7 @@ internal sealed class SessionAccount(PeerMemoryLimit budgets, ClientGroup group)
                 return false;
             if (!budgets.TryReserve(group, bytes))
             {
-                IsExceeded = true;
+                _hasRefused = true;
                 return false;
             }
             _reservedBytes += bytes;

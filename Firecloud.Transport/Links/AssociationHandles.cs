@@ -43,7 +43,8 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
             nowUs,
             node.FastPath,
             CreateGuard(),
-            peer.CreateTranslation()
+            peer.CreateTranslation(),
+            peer.IsClient
         )
         {
             Version = peer.Version,

@@ -20,6 +20,7 @@ internal sealed class LinkSessions : ISessionOwner
     private readonly LinkBudget _budget;
     private readonly LinkHistory _history = new();
     private readonly PortCheck _portCheck;
+    private long _acceptedAssociations;
 
     /// <summary>Initializes the session manager without a session.</summary>
     /// <param name="node">The local node.</param>
@@ -56,6 +57,7 @@ internal sealed class LinkSessions : ISessionOwner
         _peer.OnSessionEstablished(candidate);
         _peer.TryConfirmAddress(isReachable: true, nowUs);
         _budget.Open(_peer.IsClient);
+        _acceptedAssociations = 0;
         var settings = _node.Settings.ForPeer(
             _peer.Remote.Address,
             _peer.IsPersistent,
@@ -116,10 +118,7 @@ internal sealed class LinkSessions : ISessionOwner
     {
         if (!_budget.IsExceeded || Current is null)
             return false;
-        _node.Rejections.CountMessage(
-            $"the session with {_peer.Name} was closed, because the memory budget set by advanced.client-buffers is exhausted "
-                + $"and the client uses {_budget.ReservedBytes} bytes, which exceeds its fair share"
-        );
+        _node.Rejections.CountMessage($"the session with {_peer.Name} was closed, because {_budget.CloseReason}");
         CloseGracefully(reconnect: false, nowUs);
         return true;
     }
@@ -168,7 +167,13 @@ internal sealed class LinkSessions : ISessionOwner
     {
         if (_node.Listener is not { } listener || _peer.Address is not { } address)
             return null;
-        var handle = _handles.Create(association, address, MonotonicClock.NowUs);
+        // Akka starts actors for each association, and one datagram can open and close thousands. A client that keeps replacing
+        // its associations is therefore limited to its rate of handshakes.
+        var nowUs = MonotonicClock.NowUs;
+        _acceptedAssociations++;
+        if (_acceptedAssociations > _node.Settings.MaxClientAssociations && _budget.Group?.TryAcquireHandshake(nowUs) == false)
+            return null;
+        var handle = _handles.Create(association, address, nowUs);
         listener.Notify(new InboundAssociation(handle));
         return handle;
     }

@@ -55,8 +55,13 @@ internal sealed class UdpNode
         LocalEndPoint = _socket.Local;
         LocalAddress = new Address(TransportConstants.Scheme, system.Name, settings.Hostname, LocalEndPoint.Port);
         Rejections = new RejectionTracker(log, settings.Ring is not null);
-        Clients = settings.Ring is null ? null : new PeerMemoryLimit(settings.ClientBufferBytes);
         Peers = PeerDirectory.For(system);
+        Clients = settings.Ring is null
+            ? null
+            : new PeerMemoryLimit(settings.ClientBufferBytes)
+            {
+                GetMaxMessageBytes = name => Peers.GetMaxClientMessageBytes(name),
+            };
         FastPath = FrameFastPath.For(system);
         if (settings.FastPath)
             FastPath.Enable(log);

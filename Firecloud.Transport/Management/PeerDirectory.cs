@@ -69,6 +69,12 @@ internal sealed class PeerDirectory
     /// </summary>
     public Action<PeerIdentity>? OnClientDenied { get; set; }
 
+    /// <summary>
+    /// Gets or sets the function that returns the maximum message size for the name of a client, in bytes. A client that
+    /// announces a larger message loses its session. The function runs on the receiving thread, so it must not block or throw.
+    /// </summary>
+    public Func<string, long> GetMaxClientMessageBytes { get; set; } = _ => long.MaxValue;
+
     /// <summary>Gets or sets why a peer's versions were rejected, or null if a peer has become reachable since.</summary>
     public string? VersionError { get; set; }
 

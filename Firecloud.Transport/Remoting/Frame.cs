@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 
 namespace Firecloud.Transport.Remoting;
@@ -13,6 +14,8 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
 {
     private ReadOnlyMemory<byte> _bytes = Bytes;
     private byte[]? _pooled;
+    private StrongBox<long>? _backlog;
+    private int _backlogBytes;
     private volatile bool _isSerialized;
 
     /// <summary>Creates a frame for a message received from the network.</summary>
@@ -30,15 +33,28 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
 
     /// <summary>
     /// Returns the buffer of a received frame to the pool. Call this method after decoding, and do not read the frame afterwards.
-    /// The call is optional, because an unreleased buffer is garbage collected.
+    /// The call is optional unless the frame was added to a backlog, because an unreleased buffer is garbage collected.
     /// </summary>
     internal void Release()
     {
+        if (_backlog is { } backlog)
+        {
+            _backlog = null;
+            Interlocked.Add(ref backlog.Value, -_backlogBytes);
+        }
         if (_pooled is not { } array)
             return;
         _pooled = null;
         _bytes = default;
         ArrayPool<byte>.Shared.Return(array);
+    }
+
+    /// <summary>Adds bytes to a thread-safe counter until <see cref="Release"/> is called.</summary>
+    internal void AddToBacklog(StrongBox<long> backlog, int bytes)
+    {
+        _backlog = backlog;
+        _backlogBytes = bytes;
+        Interlocked.Add(ref backlog.Value, bytes);
     }
 
     /// <summary>

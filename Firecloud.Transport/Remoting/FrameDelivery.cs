@@ -8,7 +8,8 @@ namespace Firecloud.Transport.Remoting;
 /// </summary>
 /// <param name="fastPath">The fast path of the local actor system.</param>
 /// <param name="translation">The mapping between the local address and its NAT address, or null if none is needed.</param>
-internal sealed class FrameDelivery(FrameFastPath fastPath, AddressTranslation? translation)
+/// <param name="client">The route for responses if the peer is a client, whose frames also reach unregistered actors.</param>
+internal sealed class FrameDelivery(FrameFastPath fastPath, AddressTranslation? translation, ClientRoute? client)
 {
     private const int CacheSize = 6; // The cache only needs to hold a few actors, such as a node's replica and coordinator.
 
@@ -32,13 +33,17 @@ internal sealed class FrameDelivery(FrameFastPath fastPath, AddressTranslation? 
         }
         if (!TryFind(_receivers, envelope.To, out var receiver))
         {
-            if (fastPath.Find(translation is null ? envelope.To : translation.ToLocalPath(envelope.To)) is not { } registered)
+            var path = translation is null ? envelope.To : translation.ToLocalPath(envelope.To);
+            if (fastPath.Find(path) is { } registered)
+                receiver = AddToCache(_receivers, envelope.To, registered);
+            else if (client is not null)
+                receiver = fastPath.ResolveLocal(path);
+            else
                 return false;
-            receiver = AddToCache(_receivers, envelope.To, registered);
         }
         var sender = fastPath.DeadLetters;
         if (!envelope.From.IsEmpty && !TryFind(_senders, envelope.From, out sender))
-            sender = AddToCache(_senders, envelope.From, fastPath.ResolveSender(envelope.From));
+            sender = AddToCache(_senders, envelope.From, fastPath.ResolveSender(envelope.From, client));
         message.Span.Overlaps(envelope.Frame, out var offset);
         receiver.Tell(new Frame(message.Slice(offset, envelope.Frame.Length), ReceiveSlab.GetPooledArray(message)), sender);
         return true;

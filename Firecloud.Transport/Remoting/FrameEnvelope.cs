@@ -132,6 +132,23 @@ internal readonly ref struct FrameEnvelope
         return true;
     }
 
+    /// <summary>
+    /// Decodes the frame in a message that <see cref="MessageGuard"/> has accepted. Unlike <see cref="TryRead"/>, the method
+    /// accepts any order of the fields and ignores an acknowledgement.
+    /// </summary>
+    /// <returns>False if the message contains no frame.</returns>
+    public static bool TryReadChecked(ReadOnlySpan<byte> message, out FrameEnvelope result)
+    {
+        var envelope = GetField(GetField(message, PayloadTag), EnvelopeTag);
+        var content = GetField(envelope, MessageTag);
+        var from = GetField(GetField(envelope, SenderTag), PathTag);
+        var to = GetField(GetField(envelope, RecipientTag), PathTag);
+        result = new FrameEnvelope(to, hasSender: !from.IsEmpty, from, GetField(content, ContentTag));
+        return ProtoReader.Find(content, SerializerTag >> 3).Number == TransportConstants.FrameSerializerId;
+    }
+
+    private static ReadOnlySpan<byte> GetField(ReadOnlySpan<byte> message, byte tag) => ProtoReader.Find(message, tag >> 3).Bytes;
+
     private static int SizeOfVarint(int number)
     {
         var size = 1;

@@ -3,7 +3,7 @@
 // Akka's wire format. The receiving thread delivers the frame directly to the target actor.
 //
 // The wire format is identical, so the peer does not need to use the fast path. Akka.Remote still handles messages that are sent
-// before an association exists, that are too large, or that are not frames.
+// before an association exists, that are too large, or that are not frames. The frames of clients never use it (see ClientRoute).
 //
 // The fast path depends on Akka's internal envelope. All frames go through Akka.Remote if the setting fast-path is off or if
 // FastPathCheck finds that the loaded Akka.Remote uses a different envelope.
@@ -78,9 +78,7 @@ internal sealed class FrameFastPath
     public IActorRef Wrap(IActorRef actor)
     {
         ArgumentNullException.ThrowIfNull(actor);
-        return actor is FrameRef || actor.Path.Address.HasLocalScope || actor.Path.Address == _system.Provider.DefaultAddress
-            ? actor
-            : new FrameRef(this, actor);
+        return actor is FrameRef || IsLocal(actor) ? actor : new FrameRef(this, actor);
     }
 
     /// <summary>
@@ -92,6 +90,10 @@ internal sealed class FrameFastPath
     /// before the fast path can resume.
     /// </remarks>
     internal bool HasCapacity(Address address) => FindHandle(address)?.HasCapacity(IsEnabled ? 0 : MaxBacklogBytes) ?? true;
+
+    /// <inheritdoc cref="HasCapacity(Address)"/>
+    internal bool HasCapacity(IActorRef actor) =>
+        actor is FrameRef { Client: { } client } ? client.Handle?.HasCapacity(0) ?? true : HasCapacity(actor.Path.Address);
 
     /// <summary>Gets whether any frames for an open association are still queued inside Akka.Remote.</summary>
     internal bool HasBacklog => _handles.Values.Any(handle => !handle.Backlog.IsEmpty);
@@ -126,8 +128,21 @@ internal sealed class FrameFastPath
     internal IActorRef? Find(ReadOnlySpan<byte> path) => _registeredActors.GetValueOrDefault(Encoding.UTF8.GetString(path));
 
     /// <summary>Resolves the sender path of a received frame to an actor reference that uses the fast path.</summary>
-    internal IActorRef ResolveSender(ReadOnlySpan<byte> path) =>
-        Wrap(_system.Provider.ResolveActorRef(Encoding.UTF8.GetString(path)));
+    /// <param name="path">The UTF-8 path.</param>
+    /// <param name="client">The route to the sender if it is a client, and otherwise null.</param>
+    internal IActorRef ResolveSender(ReadOnlySpan<byte> path, ClientRoute? client)
+    {
+        var sender = _system.Provider.ResolveActorRef(Encoding.UTF8.GetString(path));
+        return client is null || IsLocal(sender) ? Wrap(sender) : new FrameRef(this, sender, client);
+    }
+
+    /// <summary>Returns the local actor with the given full path, or the dead letters if the path has another address.</summary>
+    internal IActorRef ResolveLocal(ReadOnlySpan<byte> path)
+    {
+        var text = Encoding.UTF8.GetString(path);
+        var isLocal = text.StartsWith($"{_system.Provider.DefaultAddress}/", StringComparison.Ordinal);
+        return isLocal ? _system.Provider.ResolveActorRef(text) : DeadLetters;
+    }
 
     internal IActorRef DeadLetters => _system.DeadLetters;
 
@@ -142,6 +157,9 @@ internal sealed class FrameFastPath
         _handles.TryRemove(new KeyValuePair<Address, UdpAssociationHandle>(GetAkkaAddress(handle), handle));
 
     internal UdpAssociationHandle? FindHandle(Address address) => _handles.GetValueOrDefault(address);
+
+    private bool IsLocal(IActorRef actor) =>
+        actor.Path.Address.HasLocalScope || actor.Path.Address == _system.Provider.DefaultAddress;
 
     private bool PassesSelfCheck(ILoggingAdapter log)
     {

@@ -8,7 +8,8 @@ namespace Firecloud.Transport.Remoting;
 /// </summary>
 /// <param name="fastPath">The fast path of the local actor system.</param>
 /// <param name="actor">Akka's unwrapped reference to the remote actor.</param>
-internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorRefBase
+/// <param name="client">The value of <see cref="Client"/>.</param>
+internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor, ClientRoute? client = null) : ActorRefBase
 {
     // The queue size at which a link counts as congested. Sending this much to each of three peers takes 250 ms at 100 Mbit/s.
     private const int CongestedBytes = 1 << 20;
@@ -22,6 +23,9 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
 
     /// <inheritdoc/>
     public override ActorPath Path => actor.Path;
+
+    /// <summary>Gets the only route for frames if the actor is the sender of a client's frame, and otherwise null.</summary>
+    public ClientRoute? Client => client;
 
     /// <summary>Gets whether the send queue to the actor's node is so long that the node's responses may be late.</summary>
     public bool IsCongested => fastPath.FindHandle(actor.Path.Address) is { QueuedBytes: >= CongestedBytes };
@@ -42,7 +46,7 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
     /// <param name="minVersion">The protocol version that the session must have.</param>
     public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender, bool mayBeOvertaken, byte minVersion = 0) =>
         _isEnabled
-        && fastPath.FindHandle(actor.Path.Address) is { CanUseFastPath: true } handle
+        && (client is null ? fastPath.FindHandle(actor.Path.Address) : client.Handle) is { CanUseFastPath: true } handle
         && handle.Version >= minVersion
         && (_backlog is not { } backlog || backlog == handle.Backlog)
         && handle.TryWrite(
@@ -58,7 +62,7 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
             actor.Tell(message, sender);
             return;
         }
-        if (TryWrite(frame.Bytes.Span, sender, frame.MayBeOvertaken))
+        if (TryWrite(frame.Bytes.Span, sender, frame.MayBeOvertaken) || client is not null)
             return;
         // Track the frame as queued in Akka.Remote, so that later frames cannot overtake it on the fast path. If there is no
         // association yet, use a placeholder backlog, which forces the next frame through Akka.Remote too.

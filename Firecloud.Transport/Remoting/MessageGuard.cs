@@ -38,6 +38,9 @@ internal enum MessageError
 /// </param>
 internal sealed class MessagePermissions(IEnumerable<string> paths, IEnumerable<int> serializers, IEnumerable<string> manifests)
 {
+    // Allows for the longest host name.
+    private const int MaxRecipientPathBytes = 1024;
+
     private readonly byte[][] _paths = [.. paths.Select(Encoding.ASCII.GetBytes)];
     private readonly int[] _serializers = [.. serializers];
     private readonly byte[][] _manifests = [.. manifests.Select(Encoding.ASCII.GetBytes)];
@@ -47,6 +50,9 @@ internal sealed class MessagePermissions(IEnumerable<string> paths, IEnumerable<
 
     /// <summary>Gets whether the peer may send messages whose sender has another peer's address.</summary>
     public bool AllowsForeignSenders { get; init; }
+
+    /// <summary>Gets whether the peer is a client, whose actor paths must be short.</summary>
+    public bool IsClient { get; init; }
 
     /// <summary>Gets whether all messages are allowed, so that no filtering is needed.</summary>
     public bool IsUnrestricted => AllowsSystemMessages && AllowsForeignSenders && _paths.Length == 0 && _serializers.Length == 0;
@@ -71,7 +77,7 @@ internal sealed class MessagePermissions(IEnumerable<string> paths, IEnumerable<
         if (_paths.Length == 0)
             return true;
         var authority = path.IndexOf("://"u8);
-        if (authority < 0)
+        if (authority < 0 || path.Length > MaxRecipientPathBytes)
             return false;
         path = path[(authority + 3)..];
         var local = path.IndexOf((byte)'/');
@@ -105,6 +111,11 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
 
     // The ID of Akka's serializer for actor selections, which wrap a payload that has its own serializer.
     private const ulong SelectionSerializerId = 6;
+
+    // The limits of a client's sender path without its address. Akka creates objects for each element of the path, and a node
+    // keeps them for every pending request.
+    private const int MaxClientPathBytes = 128;
+    private const int MaxClientPathElements = 8;
 
     // Akka's cumulative acknowledgement of sequence number -1 (field 1, 8 bytes), which acknowledges no message.
     private static ReadOnlySpan<byte> EmptyAck => [0x09, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
@@ -272,8 +283,17 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
     private MessageError CheckSender(ReadOnlySpan<byte> sender) =>
         TryReadActorPath(sender, out var path) ? CheckSenderPath(path) : MessageError.NotAllowed;
 
-    private MessageError CheckSenderPath(ReadOnlySpan<byte> path) =>
-        permissions.AllowsForeignSenders || path.StartsWith(_root) ? MessageError.None : MessageError.ForeignSender;
+    private MessageError CheckSenderPath(ReadOnlySpan<byte> path)
+    {
+        if (permissions.AllowsForeignSenders)
+            return MessageError.None;
+        if (!path.StartsWith(_root))
+            return MessageError.ForeignSender;
+        var local = path[_root.Length..];
+        return AllowIf(
+            !permissions.IsClient || (local.Length <= MaxClientPathBytes && local.Count((byte)'/') < MaxClientPathElements)
+        );
+    }
 
     private static bool TryReadActorPath(ReadOnlySpan<byte> reference, out ReadOnlySpan<byte> path)
     {

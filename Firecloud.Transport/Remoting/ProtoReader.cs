@@ -27,7 +27,7 @@ internal ref struct ProtoReader(ReadOnlySpan<byte> message)
     /// <summary>Reads the next field.</summary>
     /// <param name="seen">A bit mask of the field numbers read so far. A duplicate field is an error.</param>
     /// <returns>False at the end of the message or if the data is malformed.</returns>
-    public bool ReadNext(ref uint seen)
+    public bool ReadNext(scoped ref uint seen)
     {
         if (_rest.IsEmpty || _failed)
             return false;
@@ -59,6 +59,19 @@ internal ref struct ProtoReader(ReadOnlySpan<byte> message)
                 break;
         }
         return !_failed;
+    }
+
+    /// <summary>Returns a reader at the given field of a message. Its value is empty if the message lacks the field.</summary>
+    public static ProtoReader Find(ReadOnlySpan<byte> message, int field)
+    {
+        var reader = new ProtoReader(message);
+        var seen = 0u;
+        while (reader.ReadNext(ref seen))
+        {
+            if (reader.Field == field)
+                return reader;
+        }
+        return default;
     }
 
     private bool TryReadVarint(out ulong value)

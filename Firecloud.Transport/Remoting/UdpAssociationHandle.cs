@@ -4,6 +4,7 @@
 using Akka.Actor;
 using Akka.Remote.Transport;
 using Firecloud.Transport.Sessions;
+using Firecloud.Transport.Timing;
 using Google.Protobuf;
 
 namespace Firecloud.Transport.Remoting;
@@ -14,6 +15,11 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     // deltas and commit log entries most efficiently in the order in which they were sent.
     private const int MinBackgroundBytes = 2 << 20;
 
+    // The limits for the messages of a client that are not permitted frames. Each one costs a log entry or waits in a mailbox of
+    // Akka.Remote, whereas a real client sends only a handshake and a rare heartbeat.
+    private const int MaxOtherMessagesPerSecond = 256;
+    private const int MaxControlMessageBytes = 1024;
+
     private readonly AssociationChannel _owner;
     private readonly Association _association;
     private readonly int _maxMessageBytes;
@@ -21,7 +27,10 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     private readonly MessageGuard? _guard;
     private readonly FrameFastPath _fastPath;
     private readonly FrameDelivery _frames;
+    private readonly ClientRoute? _client;
     private readonly Lock _gate = new();
+    private long _otherMessagesSinceUs;
+    private int _otherMessages;
 
     // Buffers events until Akka registers a listener, and is null afterwards.
     private Queue<IHandleEvent>? _bufferedEvents = new();
@@ -44,12 +53,14 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         long nowUs,
         FrameFastPath fastPath,
         MessageGuard? guard = null,
-        AddressTranslation? translation = null
+        AddressTranslation? translation = null,
+        bool isClient = false
     )
         : base(local, remote)
     {
         _fastPath = fastPath;
-        _frames = new FrameDelivery(fastPath, translation);
+        _client = isClient && fastPath.IsEnabled ? new ClientRoute { Handle = this } : null;
+        _frames = new FrameDelivery(fastPath, translation, _client);
         Translation = translation;
         _owner = owner;
         _association = association;
@@ -119,7 +130,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// </remarks>
     public bool CanUseFastPath => !_isClosed && !_isAkkaBackpressured && Backlog.IsEmpty;
 
-    /// <summary>Returns true if the association can accept more data. See <see cref="FrameFastPath.HasCapacity"/>.</summary>
+    /// <summary>Returns true if the association can accept more data.</summary>
     /// <param name="maxBacklogBytes">The maximum number of bytes that may be queued inside Akka.Remote.</param>
     public bool HasCapacity(long maxBacklogBytes) =>
         _isClosed || (!_isAkkaBackpressured && _association.Sender.HasCapacity && Backlog.Bytes <= maxBacklogBytes);
@@ -150,21 +161,33 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
             _isClosed = true;
             _bufferedEvents?.Clear();
         }
+        _client?.Handle = null;
         _fastPath.Remove(this);
         _owner.CloseLater(_association);
     }
 
     public void Deliver(ReadOnlyMemory<byte> message)
     {
+        if (_otherMessages > MaxOtherMessagesPerSecond)
+            return;
         var isFrame = FrameEnvelope.TryRead(message.Span, out var envelope);
         var error = isFrame ? _guard?.Check(envelope) : _guard?.Check(message.Span);
         if (error is { } violation and not MessageError.None)
         {
             _owner.CountRejected(violation);
+            CountOtherMessage();
             return;
         }
+        if (!isFrame && _client is not null)
+            isFrame = FrameEnvelope.TryReadChecked(message.Span, out envelope);
         if (isFrame && _frames.TryDeliver(message, envelope))
             return;
+        CountOtherMessage();
+        if (_client is not null && message.Length > MaxControlMessageBytes)
+        {
+            _owner.CountRejected(MessageError.NotAllowed);
+            return;
+        }
         var payload = new InboundPayload(UnsafeByteOperations.UnsafeWrap(Translation?.TranslateIncoming(message) ?? message));
         lock (_gate)
         {
@@ -188,6 +211,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     public void OnClosed()
     {
         var disassociated = new Disassociated(_closeReason);
+        _client?.Handle = null;
         _fastPath.Remove(this);
         lock (_gate)
         {
@@ -208,6 +232,24 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 
     /// <inheritdoc/>
     public override int GetHashCode() => System.Runtime.CompilerServices.RuntimeHelpers.GetHashCode(this);
+
+    // Closes the association of a client that exceeds the rate.
+    private void CountOtherMessage()
+    {
+        if (_client is null)
+            return;
+        var nowUs = MonotonicClock.NowUs;
+        if (nowUs - _otherMessagesSinceUs >= 1_000_000)
+        {
+            _otherMessagesSinceUs = nowUs;
+            _otherMessages = 0;
+        }
+        _otherMessages++;
+        if (_otherMessages <= MaxOtherMessagesPerSecond)
+            return;
+        OnClosed();
+        _owner.CloseLater(_association);
+    }
 
     private void OnListener(Task<IHandleEventListener> listener)
     {

@@ -24,6 +24,9 @@ internal sealed class FrameReader(
     SessionCounters counters
 )
 {
+    // The capacity that the list of completed messages may keep. No budget covers the list.
+    private const int MaxRetainedCapacity = 1024;
+
     private readonly AckFrame _ack = new();
     private readonly List<ReadOnlyMemory<byte>> _completed = [];
 
@@ -129,6 +132,8 @@ internal sealed class FrameReader(
                 association.Sink?.Deliver(message);
         }
         _completed.Clear();
+        if (_completed.Capacity > MaxRetainedCapacity)
+            _completed.Capacity = MaxRetainedCapacity;
         associations.OnFrameReceived(association, nowUs);
         return FrameResult.Ok;
     }

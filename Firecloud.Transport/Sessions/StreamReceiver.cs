@@ -28,6 +28,12 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     /// </summary>
     public const int MaxGaps = 8_192;
 
+    /// <summary>
+    /// The maximum number of messages that one segment of a client may complete. The segment that fills a gap completes all
+    /// messages in the window, and an empty message takes only one byte of it. A real message has about 100 bytes or more.
+    /// </summary>
+    public const int MaxClientMessagesPerSegment = 32 << 10;
+
     // The stream ranges that arrived out of order. Their bytes wait in the ring buffer, indexed by stream offset modulo the
     // buffer size.
     private readonly RangeSet _outOfOrder = new();
@@ -86,6 +92,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     {
         ReleaseRing();
         ReleaseReservation();
+        _message = default;
         _background?.Release();
     }
 
@@ -183,6 +190,8 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
             _filled += count;
             if (_filled < _length)
                 return true;
+            if (account is not null && completed.Count >= MaxClientMessagesPerSegment)
+                return false;
             completed.Add(_message[.._length]);
             ReleaseReservation();
             _message = default;
@@ -235,7 +244,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
         _filled = 0;
         var growsOnDemand = account is not null && ReceiveSlab.IsLarge(_length);
         _message = growsOnDemand ? default : slab.Allocate(_length);
-        return true;
+        return !growsOnDemand || account!.TryAdmitMessage(_length);
     }
 }
 

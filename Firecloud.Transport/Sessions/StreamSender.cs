@@ -22,7 +22,10 @@ namespace Firecloud.Transport.Sessions;
 /// this capacity is in use.
 /// </param>
 /// <param name="windowBytes">The maximum number of bytes in flight.</param>
-/// <param name="account">The account that is charged for queued messages, or null if the memory is not accounted for.</param>
+/// <param name="account">
+/// The account that is charged for queued messages, or null if the memory is not accounted for. The account replaces the capacity
+/// as the limit, because a rejected message would wait in Akka's buffer without being charged.
+/// </param>
 internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAccount? account = null)
 {
     /// <summary>The first protocol version whose receivers accept fragments.</summary>
@@ -103,7 +106,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
             return false;
         var queuedBytes = Interlocked.Add(ref _queuedBytes, Cost(message));
         var isFull = queuedBytes > capacityBytes && queuedBytes - Cost(message) >= capacityBytes / 2;
-        if (isFull || account?.TryReserve(Cost(message)) == false)
+        if (account is null ? isFull : !account.TryReserve(Cost(message)))
         {
             Interlocked.Add(ref _queuedBytes, -Cost(message));
             return false;

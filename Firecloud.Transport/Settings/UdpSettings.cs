@@ -67,7 +67,10 @@ internal sealed class UdpSettings
         RelayBytesPerSecond = advanced.ReadLongBytes("relay-rate", 0, 16L << 30);
         ClientBufferBytes = advanced.ReadMemoryLimit("client-buffers", 256 << 20, divisor: 4);
         MaxClientAssociations = advanced.ReadInt("client-max-associations", 2, 10_000);
-        ClientPermissions = new(advanced.ReadStrings("client-paths"), advanced.ReadInts("client-serializers"), []);
+        ClientPermissions = new(advanced.ReadStrings("client-paths"), advanced.ReadInts("client-serializers"), [])
+        {
+            IsClient = true,
+        };
         MemberPermissions = new([], advanced.ReadInts("member-serializers"), advanced.ReadStrings("member-manifests"))
         {
             AllowsSystemMessages = advanced.ReadBoolean("system-messages"),

@@ -13,6 +13,9 @@ namespace Firecloud.Protocol.Coordinators.Origins;
 /// <param name="refuse">Replies that the node is busy to a request that has not started.</param>
 internal sealed class ClientRequestQueue(GatewayLimits limits, Action<RemoteRequest> start, Action<RemoteRequest> refuse)
 {
+    // The approximate memory for one written or read key of a decoded commit, which may have only three bytes in the request.
+    private const int BytesPerCommitKey = 128;
+
     private readonly RequestScheduler<RemoteRequest> _scheduler = limits.CreateScheduler<RemoteRequest>();
     private long _waitingBytes;
 
@@ -67,7 +70,11 @@ internal sealed class ClientRequestQueue(GatewayLimits limits, Action<RemoteRequ
         }
     }
 
-    private static long SizeOf(RemoteRequest request) => request.Operation.SizeInBytes + request.Key.Length;
+    private static long SizeOf(RemoteRequest request)
+    {
+        var commitKeys = request.Request.DecodeCommit() is { } commit ? commit.Writes.Count + commit.Reads.Count : 0;
+        return request.Operation.SizeInBytes + request.Key.Length + (commitKeys * BytesPerCommitKey);
+    }
 
     // A request that has waited too long is refused. The refusal must arrive before the client's attempt times out, or the client
     // would have to treat the write as possibly applied. Flow.IsClosed means that the sender's state was evicted, so a retry of

@@ -45,8 +45,6 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
     /// <summary>Gets or sets the number of the challenge that the gateway has not met yet, or 0 if there is none.</summary>
     public ulong Challenge { get; set; }
 
-    public List<Reply> Replies { get; } = [];
-
     /// <summary>Returns true if a request is a write that the gateway may have given up during an interruption.</summary>
     public bool MayHaveAbandoned(Request request) => Challenge != 0 && request.Operation is { IsRead: false, IsFence: false };
 }

@@ -18,11 +18,18 @@ internal sealed class MalformedBytesException(string message, Exception? innerEx
 internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int shardCount)
 {
     private ReadOnlySpan<byte> _remaining = bytes;
+    private long _items;
 
     public readonly int MemberCount => memberCount;
 
     /// <summary>Gets a value indicating whether a ballot's member index may exceed this cell's member count.</summary>
     public bool AllowsForeignBallots { get; init; }
+
+    /// <summary>
+    /// Gets the number of items that the input may contain in all of its lists together. The length of the input is no sufficient
+    /// limit, because an item of two bytes can become an object of 48 bytes.
+    /// </summary>
+    public long MaxItems { get; init; } = long.MaxValue;
 
     public readonly int ShardCount => shardCount;
 
@@ -103,20 +110,31 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
         return length == 0 ? null : Consume(length - 1).ToArray();
     }
 
-    public string ReadString() => Encoding.UTF8.GetString(ReadBytes());
+    public string ReadString() => Encoding.UTF8.GetString(ReadSpan());
 
     /// <summary>
     /// Reads an item count and checks that the remaining input can hold that many items of at least
-    /// <paramref name="minItemBytes"/> bytes each.
+    /// <paramref name="minItemBytes"/> bytes each. An item counts <paramref name="weight"/> times toward <see cref="MaxItems"/>.
     /// </summary>
-    public int ReadCount(int minItemBytes)
+    public int ReadCount(int minItemBytes, int weight = 1)
     {
         var count = ReadVarint();
         if (count > (ulong)(_remaining.Length / minItemBytes))
             throw new MalformedBytesException(
                 $"The item count {count} is too large for the remaining {_remaining.Length} bytes."
             );
+        CountItems((long)count * weight);
         return (int)count;
+    }
+
+    /// <summary>Counts items toward <see cref="MaxItems"/>. Call this method before the items are allocated.</summary>
+    public void CountItems(long count)
+    {
+        _items += count;
+        if (_items > MaxItems)
+            throw new MalformedBytesException(
+                $"The message has at least {_items} items, but the limit is {MaxItems}. The sender must split the message."
+            );
     }
 
     public int ReadMember() => ReadMember(memberCount);

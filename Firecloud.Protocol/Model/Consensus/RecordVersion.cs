@@ -85,12 +85,14 @@ internal readonly record struct RecordVersion(Ballot Ballot, ulong Sequence) : I
         version = None;
         if (text == "none")
             return true;
-        var parts = (text ?? "").Split('.');
+        // Count the dots first, because splitting a long text of dots allocates many times its size.
+        if (text is null || text.AsSpan().Count('.') != 4)
+            return false;
+        var parts = text.Split('.');
         const NumberStyles digits = NumberStyles.None;
         var culture = CultureInfo.InvariantCulture;
         if (
-            parts.Length != 5
-            || text!.Contains('\0', StringComparison.Ordinal) // The number parsers accept trailing NUL characters.
+            text.Contains('\0', StringComparison.Ordinal) // The number parsers accept trailing NUL characters.
             || !uint.TryParse(parts[0], digits, culture, out var epoch)
             || epoch == 0
             || !ulong.TryParse(parts[1], digits, culture, out var round)

@@ -54,6 +54,9 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     public static bool StoresValues(byte[]? slotValue) =>
         slotValue is not (null or [NoCommit] or [OnlyDeletes or (OnlyDeletes | PreparedFlag), ..]);
 
+    /// <summary>Returns an upper bound for the number of keys in a commit slot's value, without decoding it.</summary>
+    public static int GetMaxKeyCount(byte[]? slotValue) => Math.Min((slotValue?.Length ?? 0) / MinReadBytes, MaxKeys + MaxReads);
+
     /// <summary>Returns an error if the commit stores a value above the size limit, or null if it does not.</summary>
     public string? ValidateValues(SizeLimits limits) => limits.ValidateValue(Writes.Max(write => write.Value?.Length) ?? 0);
 

@@ -8,8 +8,8 @@ internal sealed class TreeNode
 {
     // B+-tree nodes are searched linearly, so these limits bound the CPU time that a maliciously large node can cost. A
     // legitimate node stays below half of each limit.
+    public const int MaxChildren = 1024;
     private const int MaxEntries = 4096;
-    private const int MaxChildren = 1024;
 
     /// <summary>Creates a leaf.</summary>
     /// <param name="entries">The length-prefixed key and value of each entry.</param>
@@ -82,12 +82,21 @@ internal sealed class TreeNode
                 ? new TreeNode([.. children])
                 : throw new MalformedBytesException($"A node has more than {MaxChildren} children.");
         }
+        return new TreeNode(bytes, CountEntries(bytes));
+    }
+
+    /// <summary>Returns the number of entries in an encoded leaf.</summary>
+    /// <exception cref="MalformedBytesException">The bytes are not a valid leaf.</exception>
+    public static int CountEntries(ReadOnlySpan<byte> leaf)
+    {
+        var reader = new ByteReader(leaf, 0, 0);
         var count = 0;
-        for (var remaining = bytes; remaining.Count > 0 && count <= MaxEntries; count++)
-            TreeEntry.Read(ref remaining);
-        return count <= MaxEntries
-            ? new TreeNode(bytes, count)
-            : throw new MalformedBytesException($"A leaf has more than {MaxEntries} entries.");
+        for (; !reader.AtEnd && count < MaxEntries; count++)
+        {
+            reader.ReadSpan();
+            reader.ReadSpan();
+        }
+        return reader.AtEnd ? count : throw new MalformedBytesException($"A leaf has more than {MaxEntries} entries.");
     }
 
     /// <summary>Reads a length-prefixed byte sequence without copying it.</summary>

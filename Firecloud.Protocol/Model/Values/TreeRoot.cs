@@ -84,7 +84,7 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
         var pageCount = (long)reader.ReadFixed64();
         var id = new UInt128(reader.ReadFixed64(), reader.ReadFixed64());
         var remaining = new ArraySegment<byte>(value)[^reader.Remaining.Length..];
-        var indexes = new TreeChild[kind == ValueKind.SortedSetTree ? 2 : 1];
+        var indexes = new TreeChild[GetIndexCount(kind)];
         for (var i = 0; i < indexes.Length; i++)
         {
             if (remaining is not [<= MaxHeight and var height, ..])
@@ -93,18 +93,35 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
             indexes[i] = TreeChild.Read(ref remaining, height, mayBeInline: true);
         }
         var root = new TreeRoot(id, indexes) { StateCount = indexes[0].Count - length };
-        var hasValidLength =
-            kind == ValueKind.Stream ? length >= 0 && length <= root.Count : Array.TrueForAll(indexes, i => i.Count == length);
+        var hasValidLength = Array.TrueForAll(indexes, index => IsValidLength(kind, length, index.Count));
         return remaining.Count == 0 && id != 0 && root.PageCount == pageCount && hasValidLength
             ? root
             : throw new MalformedBytesException("The header of the root does not match its contents.");
     }
 
+    /// <summary>Returns true if a value is small enough for a root, and <see cref="Decode"/> would find elements in it.</summary>
+    /// <remarks>The method allocates nothing, because the decoded nodes of a forged root can have 50 times its size.</remarks>
     public static bool IsWellFormed(ValueKind kind, ReadOnlySpan<byte> value)
     {
+        if (value.Length > MaxInlineBytes)
+            return false;
         try
         {
-            return value.Length <= MaxInlineBytes && Decode(kind, value.ToArray()).Count > 0;
+            var reader = new ByteReader(value, 0, 0);
+            var length = (long)reader.ReadFixed64();
+            var missingPages = (long)reader.ReadFixed64();
+            var id = new UInt128(reader.ReadFixed64(), reader.ReadFixed64());
+            for (var index = 0; index < GetIndexCount(kind); index++)
+            {
+                var height = reader.ReadByte();
+                if (height > MaxHeight)
+                    return false;
+                var totals = TreeTotals.ReadChild(ref reader, height);
+                if (!IsValidLength(kind, length, totals.Count))
+                    return false;
+                missingPages -= totals.PageCount;
+            }
+            return reader.AtEnd && id != 0 && missingPages == 0;
         }
         catch (MalformedBytesException)
         {
@@ -139,4 +156,9 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
 
     /// <summary>Returns the pages to which the root and its inline nodes refer.</summary>
     public IEnumerable<TreeChild> GetPages() => Indexes.SelectMany(index => index.GetPages());
+
+    private static int GetIndexCount(ValueKind kind) => kind == ValueKind.SortedSetTree ? 2 : 1;
+
+    private static bool IsValidLength(ValueKind kind, long length, long count) =>
+        kind == ValueKind.Stream ? length >= 0 && length <= count : length == count;
 }

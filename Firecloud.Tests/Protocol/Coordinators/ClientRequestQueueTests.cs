@@ -1,6 +1,8 @@
 using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -29,6 +31,23 @@ public sealed class ClientRequestQueueTests
         Assert.Equal([2ul], TakeForwarded());
         Reply(2);
         Assert.False(_node.HasClientRequests);
+    }
+
+    [Fact]
+    public void Waiting_commit_counts_with_the_size_of_its_decoded_keys()
+    {
+        var admitted = 100;
+        var limits = GatewayHarness.Limits with { WindowBytes = 1, MaxPendingBytes = 32 << 20 };
+        var queue = new ClientRequestQueue(limits, start: _ => { }, refuse: _ => admitted--);
+        var commit = Make.Request(
+            1,
+            ForgedFrames.CreateCommit(writes: 1, CommitRecord.MaxReads),
+            key: TransactionKeys.ForSlot(7)
+        );
+        var gateway = new GatewayPeer(1, Client, new ReplyTarget("client"), 0);
+        for (var i = 0; i < 100; i++)
+            queue.Submit(new RemoteRequest(gateway, commit, StartMs));
+        Assert.InRange(admitted, 2, 5);
     }
 
     [Fact]

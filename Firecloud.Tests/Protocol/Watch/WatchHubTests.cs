@@ -1,5 +1,6 @@
 // Tests the resource limits of the watch hub and edge cases that random simulations rarely reach. Some tests also disable a
 // safety rule to show that the rule is necessary.
+using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -36,6 +37,60 @@ public sealed class WatchHubTests
             bench.RespondWithChanges(3, log: 13, after: 0, ageMs: 6000);
             var response = bench.SendNext(initialResponse);
             return response is { IsNewChannel: true, Missed: null };
+        }
+    }
+
+    [Fact]
+    public void Watchers_of_one_principal_resume_from_old_tokens_in_small_steps()
+    {
+        var bench = new WatchHubHarness(Rules.Protocol);
+        var resume = new WatchRequest([1], 0, 0, bench.StartWatch().Token);
+        var changes = Enumerable.Range(0, 4096).Select(i => new Change(new Key($"{i}"), Make.Version(1, 1))).ToArray();
+        for (var member = 0; member < 4; member++)
+            bench.RespondWithChanges(member, 10 + (ulong)member, after: 0, ageMs: 5000, changes);
+        foreach (var principal in Enumerable.Repeat("greedy", 8).Append("other"))
+            bench.Hub.OnRequest(resume, new ReplyTarget(principal), bench.NowMs, new Requester(principal, principal, false));
+
+        bench.Hub.Flush(bench.NowMs);
+        Assert.Equal(
+            ["greedy", "greedy", "greedy", "greedy", "other"],
+            bench.Hub.Responses.Select(r => r.ReplyTo.GetAddress<string>())
+        );
+        bench.Hub.Flush(bench.NowMs);
+        Assert.Equal(9, bench.Hub.Responses.Count);
+    }
+
+    [Fact]
+    public void Waiting_watch_request_does_not_keep_its_own_copy_of_the_prefixes()
+    {
+        var bench = new WatchHubHarness(Rules.Protocol);
+        bench.StartWatch();
+        var started = bench.Send(
+            new WatchRequest([], 0, 0, null)
+            {
+                Filter =
+                [
+                    [1],
+                ],
+            }
+        )!;
+        var filter = Wait();
+        GC.Collect();
+        Assert.False(filter.IsAlive);
+        Assert.Null(bench.TakeResponse());
+
+        [MethodImpl(MethodImplOptions.NoInlining)]
+        WeakReference Wait()
+        {
+            var request = new WatchRequest([], started.Channel, started.UpTo, null)
+            {
+                Filter =
+                [
+                    [1],
+                ],
+            };
+            Assert.Null(bench.Send(request));
+            return new WeakReference(request.Filter);
         }
     }
 

@@ -1,11 +1,14 @@
 // Tests that per-client resource limits prevent a greedy client from affecting other clients.
+using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
+using Akka.Remote.Transport;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sealing;
@@ -42,6 +45,127 @@ public class ClientBudgetTests
         Assert.Equal(0, budgets.Bytes);
         budgets.RemoveEmptyGroups();
         Assert.NotSame(greedy, budgets.GetOrAddGroup(owners[0], 1));
+    }
+
+    [Fact]
+    public void Client_with_many_addresses_loses_its_sessions_and_does_not_reduce_the_share_of_another_client()
+    {
+        var budgets = new PeerMemoryLimit(limitBytes: 1_000);
+        var greedy = new KeyOwner("greedy", isClient: true);
+        var first = new SessionAccount(budgets, budgets.GetOrAddGroup(greedy, 0));
+        Assert.True(first.TryReserve(1_000));
+        Assert.False(first.IsExceeded);
+        for (var host = 1ul; host < 100; host++)
+            Assert.True(budgets.TryReserve(budgets.GetOrAddGroup(greedy, host), 1));
+        var other = new SessionAccount(budgets, budgets.GetOrAddGroup(new KeyOwner("other", isClient: true), 0));
+        Assert.True(other.TryReserve(500));
+        Assert.Equal((true, false), (first.IsExceeded, other.IsExceeded));
+    }
+
+    [Fact]
+    public void StreamReceiver_rejects_a_message_above_the_limit_of_its_client_before_it_reserves_memory()
+    {
+        var budgets = new PeerMemoryLimit(limitBytes: 1 << 30) { GetMaxMessageBytes = _ => 100_000 };
+        var prefix = new byte[8];
+        foreach (var length in new[] { 100_000ul, 100_001ul })
+        {
+            var receiver = new StreamReceiver(2 << 20, 4 << 20, new ReceiveSlab(), CreateAccount(budgets));
+            Assert.Equal(length == 100_000, receiver.TryReceive(0, prefix.AsSpan(0, Varint.Write(prefix, length)), []));
+        }
+        Assert.Equal(0, budgets.Bytes);
+    }
+
+    [Theory]
+    [InlineData(0, false)]
+    [InlineData(0, true)]
+    [InlineData(200, false)]
+    [InlineData(200, true)]
+    [InlineData(1_900_000, false)]
+    [InlineData(1_900_000, true)]
+    public void StreamReceiver_allocates_a_small_multiple_of_the_bytes_behind_a_gap(int messageBytes, bool isFragmented)
+    {
+        const int WindowBytes = 2 << 20;
+        const int FragmentBytes = 1000;
+        var stream = new byte[WindowBytes];
+        for (var offset = 0; offset + sizeof(long) < stream.Length; offset += messageBytes)
+            offset += Varint.Write(stream.AsSpan(offset), (ulong)messageBytes);
+        if (isFragmented)
+        {
+            var prefix = new byte[sizeof(int)];
+            Varint.Write(prefix, StreamSender.FragmentFlag | FragmentBytes);
+            stream = [.. stream.Chunk(FragmentBytes).SelectMany(part => prefix.Concat(part)).Take(WindowBytes)];
+        }
+        var receiver = new StreamReceiver(WindowBytes, 4 << 20, new ReceiveSlab(), CreateAccount(new PeerMemoryLimit(1 << 30)));
+        var before = GC.GetAllocatedBytesForCurrentThread();
+        Assert.True(receiver.TryReceive(1, stream.AsSpan(1), []));
+        Assert.Equal(messageBytes > 0, receiver.TryReceive(0, stream.AsSpan(0, 1), []));
+        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, 4 * WindowBytes);
+    }
+
+    [Fact]
+    public void StreamSender_charges_a_client_for_the_messages_beyond_its_capacity()
+    {
+        var account = CreateAccount(new PeerMemoryLimit(limitBytes: 10_000));
+        var sender = new StreamSender(capacityBytes: 1_000, windowBytes: 1_000, account);
+        while (sender.TryWrite(new byte[100])) { }
+        Assert.True(account.IsExceeded);
+    }
+
+    [Theory]
+    [InlineData("user/echo", "user/$a#1234567890", 1, true)]
+    [InlineData("user/echo", "a/", 8, false)]
+    [InlineData("user/echo", "a", 129, false)]
+    [InlineData("user/echo#LONG", "user/$a", 1, false)]
+    public void MessageGuard_rejects_the_long_actor_paths_of_a_client(string to, string from, int repetitions, bool isAllowed)
+    {
+        var peer = new Address("akka.udp", "client", "host", 1);
+        var guard = new MessageGuard(new MessagePermissions(["/user/echo"], [739], []) { IsClient = true }, peer);
+        var message = FrameEnvelope.Write(
+            Make.Bytes($"akka.udp://node@host:2/{to.Replace("LONG", new string('1', 2000), StringComparison.Ordinal)}"),
+            Make.Bytes($"{peer}/{string.Concat(Enumerable.Repeat(from, repetitions))}"),
+            [1]
+        );
+        Assert.Equal(isAllowed, guard.Check(message) == MessageError.None);
+    }
+
+    // The recorder is not registered for the fast path, and the acknowledgement is not part of the fast path's format.
+    [Fact]
+    public async Task Frames_of_a_client_never_reach_Akka_and_its_other_messages_are_limited()
+    {
+        await using var node = UdpSystem.Start(hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old)));
+        var client = new Address("akka.udp", "client", "127.0.0.1", 1);
+        var guard = new MessageGuard(new MessagePermissions(["/user/recorder"], [739], []) { IsClient = true }, client);
+        var receiver = new StreamReceiver(1000, 1000, new ReceiveSlab());
+        var association = new Association(0, session: null!, new StreamSender(1000, 1000), receiver);
+        var channel = new AssociationChannel(new LinkBudget(null), new SendPump(_ => false, _ => { }, Workers.Pool), _ => { });
+        var fastPath = FrameFastPath.For(node.System);
+        var handle = new UdpAssociationHandle(
+            node.Address,
+            client,
+            channel,
+            association,
+            1 << 20,
+            default,
+            0,
+            fastPath,
+            guard,
+            isClient: true
+        );
+        var akka = new RecordingListener();
+        handle.ReadHandlerSource.SetResult(akka);
+        var frame = FrameEnvelope.Write(Make.Bytes($"{node.Address}/user/recorder"), [], [7]);
+        byte[] emptyAck = [0x0a, 9, 0x09, .. Enumerable.Repeat((byte)0xff, 8)];
+        byte[] withAck = [frame[0], (byte)(frame[1] + emptyAck.Length), .. emptyAck, .. frame[2..]];
+
+        handle.Deliver(frame);
+        handle.Deliver(withAck);
+        await Polling.UntilAsync(() => node.Received.Count == 2);
+        Assert.Empty(akka.Events);
+
+        for (var i = 0; i < 100_000; i++)
+            handle.Deliver(FrameEnvelope.ShutdownNotice);
+        await Polling.UntilAsync(() => akka.Events.Any(e => e is Disassociated));
+        Assert.InRange(akka.Events.Count, 2, 1000);
     }
 
     [Fact]
@@ -242,5 +366,15 @@ public class ClientBudgetTests
         await ClientSecretTests.AssertServed(client, node);
         Assert.InRange((await node.GetPeerStatistics(client)).Associations, 1, 2);
         Assert.True((await node.Statistics()).ClientBytes >= PeerMemoryLimit.SessionBytes + PeerMemoryLimit.AssociationBytes);
+    }
+
+    private static SessionAccount CreateAccount(PeerMemoryLimit budgets) =>
+        new(budgets, budgets.GetOrAddGroup(new KeyOwner("c", isClient: true), 1));
+
+    private sealed class RecordingListener : IHandleEventListener
+    {
+        public ConcurrentQueue<IHandleEvent> Events { get; } = new();
+
+        public void Notify(IHandleEvent ev) => Events.Enqueue(ev);
     }
 }

@@ -75,8 +75,11 @@ internal sealed class ServerProcess : IAsyncDisposable
     /// <summary>Gets the resident set size of the process in bytes, including shared memory.</summary>
     public long ResidentBytes => ReadStatusBytes("VmRSS:");
 
-    /// <summary>Gets the largest <see cref="ResidentBytes"/> since the process has started.</summary>
+    /// <summary>Gets the highest <see cref="ResidentBytes"/> since the start or <see cref="ResetPeakResidentBytes"/>.</summary>
     public long PeakResidentBytes => ReadStatusBytes("VmHWM:");
+
+    /// <summary>Sets <see cref="PeakResidentBytes"/> to the current resident set size. See proc_pid_clear_refs(5).</summary>
+    public void ResetPeakResidentBytes() => File.WriteAllText($"/proc/{Id}/clear_refs", "5");
 
     /// <summary>Starts Firecloud.Host with the given arguments.</summary>
     public static ServerProcess StartHost(params string[] arguments) => Start(Command.Host(arguments));
@@ -187,17 +190,17 @@ internal sealed class ServerProcess : IAsyncDisposable
         WorkDirectory.RemoveAll();
     }
 
-    private long ReadStatusBytes(string label)
-    {
-        var line = File.ReadLines($"/proc/{Id}/status").First(l => l.StartsWith(label, StringComparison.Ordinal));
-        return 1024 * ParseNumber(line.Split(' ', StringSplitOptions.RemoveEmptyEntries)[1]);
-    }
-
     private static double ParseCpuSeconds(string stat)
     {
         // Skip the process name, which may contain spaces and parentheses.
         var fields = stat[(stat.LastIndexOf(')') + 2)..].Split(' ');
         return (ParseNumber(fields[11]) + ParseNumber(fields[12])) / TicksPerSecond;
+    }
+
+    private long ReadStatusBytes(string name)
+    {
+        var line = File.ReadLines($"/proc/{Id}/status").First(l => l.StartsWith(name, StringComparison.Ordinal));
+        return 1024 * ParseNumber(line.Split([' ', '\t'], StringSplitOptions.RemoveEmptyEntries)[1]);
     }
 
     private static long ParseNumber(string text) => long.Parse(text, CultureInfo.InvariantCulture);

@@ -1,0 +1,36 @@
+using System.Runtime.CompilerServices;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Model;
+using Firecloud.Transport.Remoting;
+
+namespace Firecloud.Actors.Access;
+
+/// <summary>
+/// Limits the frames that each client secret has in the mailbox of each actor, because a mailbox is unbounded. The actor must
+/// call <see cref="Frame.Release"/> when it has processed a frame. This class is not thread-safe.
+/// </summary>
+/// <param name="limits">The size limits of the node.</param>
+internal sealed class ClientBacklogs(SizeLimits limits)
+{
+    /// <summary>The limit at every actor but the coordinator, in bytes. It allows for a request of every watcher.</summary>
+    private const long MaxBytes = 8 << 20;
+
+    // The requests that follow the largest commit must not be dropped.
+    private readonly long _maxCoordinatorBytes = MaxBytes + ClientFrames.GetMaxBytes(limits, AccessLevel.Write);
+    private readonly Dictionary<(string Client, ClientService Service), StrongBox<long>> _backlogs = [];
+
+    /// <summary>Adds a frame to the client's backlog at an actor.</summary>
+    /// <returns>False if the backlog is full. The frame must then be dropped, and the client retries.</returns>
+    public bool TryAdd(string client, ClientService service, Frame frame)
+    {
+        if (!_backlogs.TryGetValue((client, service), out var backlog))
+        {
+            backlog = new StrongBox<long>();
+            _backlogs.Add((client, service), backlog);
+        }
+        if (Interlocked.Read(ref backlog.Value) >= (service == ClientService.Coordinator ? _maxCoordinatorBytes : MaxBytes))
+            return false;
+        frame.AddToBacklog(backlog, ClientFrames.GetCost(frame.Bytes.Span));
+        return true;
+    }
+}
