@@ -48,7 +48,7 @@ public sealed class MetricRunnerTests
     {
         var suite = AbuseBench.Suite;
 
-        Assert.Equal([10, 10, 20, 0, 0, 0], suite.SelectRows(suite.Defaults, "passwords").Select(row => row.Max));
+        Assert.Equal([10, 10, 20, 1024, 0, 0, 0], suite.SelectRows(suite.Defaults, "passwords").Select(row => row.Max));
         Assert.Throws<SetupException>(() => suite.SelectRows(suite.Defaults, "passwords,unknown"));
     }
 

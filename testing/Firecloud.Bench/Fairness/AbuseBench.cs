@@ -18,12 +18,16 @@ internal static class AbuseBench
 
     private const string Unclear = "UNKNOWN or LOADING for the attacker";
     private const string Guesses = "effective guesses per second";
+    private const string PeakMemory = "peak resident memory of a node, MiB";
     private const double MaxLatencyRatio = 10;
+    private const double MaxResidentMiB = 1024; // Half of the container that has the nodes' heap limit.
     private const double MaxGuessesPerSecond = 20;
     private const int PreloadBatchSize = 200;
 
     private static readonly TimeSpan MaxSettleTime = TimeSpan.FromSeconds(2);
-    private static readonly Contender Nodes = new("Firecloud", async _ => await MultiUserCluster.StartAsync(PreloadAsync));
+    private static readonly Contender Nodes = new("Firecloud", async _ =>
+        await MultiUserCluster.StartAsync(PreloadAsync, FrameAttacks.Settings)
+    );
     private static readonly Contender TlsNodes = new("Firecloud, TLS", async _ =>
         await MultiUserCluster.StartAsync(PreloadAsync, usesTls: true)
     );
@@ -38,6 +42,7 @@ internal static class AbuseBench
             yield return new Row(attack.Name, metric[Attacked(probe)], metric[Quiet(probe)]) { Max = MaxLatencyRatio };
         if (attack.GuessesPasswords)
             yield return new Row(attack.Name, metric[Guesses]) { Max = MaxGuessesPerSecond, AppliesToEveryRound = true };
+        yield return new Row(attack.Name, metric[PeakMemory]) { Max = MaxResidentMiB, AppliesToEveryRound = true };
         yield return Row.Check(attack.Name, metric[Sample.Failures]);
         yield return Row.Check(attack.Name, metric[Unclear]);
         yield return Row.Check(attack.Name, metric[MultiUserCluster.Exits]);
@@ -56,6 +61,8 @@ internal static class AbuseBench
         await MeasureVictimsAsync(time / 12); // Open the connections and warm up.
         var without = await MeasureVictimsAsync(time / 2);
 
+        foreach (var server in cluster.Servers)
+            server.ResetPeakResidentBytes();
         using var stop = new CancellationTokenSource();
         var attacker = new Attacker(cluster, stop.Token);
         var attacking = attack.RunAsync(attacker);
@@ -72,6 +79,7 @@ internal static class AbuseBench
         {
             [Sample.Failures] = with.Concat(without).Sum(run => run.Failures.Total),
             [Unclear] = attacker.Outcomes[OutcomeCounts.Unknown] + attacker.Outcomes[OutcomeCounts.NoQuorum],
+            [PeakMemory] = cluster.Servers.Max(server => server.IsRunning ? server.PeakResidentBytes >> 20 : 0),
             [MultiUserCluster.Exits] = await cluster.RestartExitedNodesAsync(),
         };
         if (attacker.RuledOutPasswords is { } ruledOut)

@@ -41,6 +41,8 @@ internal sealed class Attacker(MultiUserCluster cluster, CancellationToken stop)
 
     public Task<RespClient> LogInAsync(User user) => cluster.LogInAsync(Node, user, stop);
 
+    public ForgingClient CreateForgingClient(string secret) => new(secret, cluster.Addresses[Node]);
+
     /// <summary>Connects to the HTTP listener from one of four addresses that the victim does not use.</summary>
     public Task<HttpConnection> OpenHttpAsync(int address = 0) =>
         HttpConnection.OpenAsync(cluster.HttpPorts[Node], 2 + address % 4, stop);

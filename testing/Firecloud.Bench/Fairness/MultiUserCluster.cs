@@ -19,7 +19,7 @@ internal sealed class MultiUserCluster : IAsyncDisposable
     private readonly ProcessCluster _cluster;
     private readonly TestPki? _pki;
 
-    private MultiUserCluster(bool usesTls)
+    private MultiUserCluster(string settings, bool usesTls)
     {
         _pki = usesTls ? new TestPki() : null;
         _cluster = ProcessCluster.Create(
@@ -28,7 +28,7 @@ internal sealed class MultiUserCluster : IAsyncDisposable
                 HostDll = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable),
                 OnDisk = true,
                 RespPorts = RespPorts,
-                Settings = $"{User.FormatSetting(User.All)}\n{_pki?.GetSettings(_pki.IssueServer())}",
+                Settings = $"{User.FormatSetting(User.All)}\n{settings}\n{_pki?.GetSettings(_pki.IssueServer())}",
             }
         );
         for (var node = 0; node < Nodes; node++)
@@ -47,9 +47,13 @@ internal sealed class MultiUserCluster : IAsyncDisposable
 
     /// <summary>Starts the nodes, waits until every node is serving, and runs the preload if there is one.</summary>
     /// <exception cref="SetupException">A node did not start.</exception>
-    public static async Task<MultiUserCluster> StartAsync(Func<MultiUserCluster, Task>? preloadAsync = null, bool usesTls = false)
+    public static async Task<MultiUserCluster> StartAsync(
+        Func<MultiUserCluster, Task>? preloadAsync = null,
+        string settings = "",
+        bool usesTls = false
+    )
     {
-        var cluster = new MultiUserCluster(usesTls);
+        var cluster = new MultiUserCluster(settings, usesTls);
         try
         {
             await cluster.StartStoppedNodesAsync();
