@@ -2,6 +2,7 @@
 using System.Net.Sockets;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Server.Limits;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Time.Testing;
@@ -11,6 +12,8 @@ namespace Firecloud.Tests.Resp;
 
 public sealed class RespFairnessTests
 {
+    internal const string EndlessScripts = "scripts { max-instructions = 2000000000, max-time = 60s }";
+
     private static readonly TimeSpan MaxWait = TimeSpan.FromSeconds(30);
 
     [Fact]
@@ -163,6 +166,44 @@ public sealed class RespFairnessTests
         pool.Release(account.Flow.Principal, pool.Capacity / 2);
         Assert.Equal(":1000", await manyKeys.WaitAsync(MaxWait));
         await Polling.UntilAsync(() => pool.Used == 0 && account.Usage == 0);
+    }
+
+    [Fact]
+    public async Task Server_does_not_charge_a_blocked_client_for_requests_on_its_keys()
+    {
+        const int Keys = 200;
+        const int BytesPerWaitingKey = 512;
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync("PING");
+        var connection = cluster.Resp(0).Clients.Single();
+
+        var popped = client.ExecuteAsync(["BLPOP", .. Enumerable.Range(0, Keys).Select(i => $"k{i}"), "0"]);
+
+        await Polling.UntilAsync(() => connection.Session.IsBlocked);
+        Assert.InRange(connection.Account.Usage, 0, Keys * (BytesPerWaitingKey + (RespRequest.EstimatedBytes / 2)));
+        await using var producer = await cluster.ConnectAsync();
+        await producer.ExecuteAsync("RPUSH", "k7", "job");
+        Assert.Equal("[\"k7\", \"job\"]", await popped.WaitAsync(MaxWait));
+    }
+
+    [Fact]
+    [Trait("Category", "Extended")]
+    public async Task Slow_command_with_many_keys_loses_its_reservation()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync(EndlessScripts, "", [1]);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync("PING");
+        var pool = cluster.Resp(0).KeyReservations;
+        var account = cluster.Resp(0).Clients.Single().Account;
+
+        await client.SendAsync(
+            RespClient.EncodeCommand(["EVAL_RO", "while true do end", "1000", .. Enumerable.Repeat("k", 1000)])
+        );
+
+        await Polling.UntilAsync(() => account.Reclaimable is ScriptRun && pool.Used == 0);
+        Assert.InRange(account.Usage, 1000 * RespRequest.EstimatedBytes, long.MaxValue);
+        account.Evict();
     }
 
     [Fact]

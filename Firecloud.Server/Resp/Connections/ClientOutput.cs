@@ -53,7 +53,6 @@ internal sealed class ClientOutput(
         {
             ChargeUnflushed(written);
             connection.Account.Reservation.BeginWaitForClient();
-            reader.BeginWaitForClient();
         }
         var result = flush.IsCompletedSuccessfully ? flush.Result : await WaitForFlushAsync(flush.AsTask());
         ChargeUnflushed(0);

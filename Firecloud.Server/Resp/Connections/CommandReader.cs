@@ -24,7 +24,7 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
     private readonly MemoryReservation _largeCommand = new(account, server.InputReservations);
     private readonly MemoryReservation _longPipeline = new(account, server.CommandReservations);
     private readonly MemoryReservation _manyKeys = new(account, server.KeyReservations);
-    private long _keyBytes; // The memory of _manyKeys, which stays charged if a stalled or blocked client loses the reservation.
+    private long _keyBytes; // The memory of _manyKeys, which stays charged if slow commands outlast the reservation.
     private long _chargedBytes;
     private long _unparsedBytes;
 
@@ -88,9 +88,24 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
             _largeCommand.EndWaitForClient();
         input.Advance(buffer, remaining, hasMore, isUnauthenticated);
         Charge(_unparsedBytes);
-        if (!isUnauthenticated && CountKeys() is > MaxUnreservedKeys and var keys)
-            await ReserveKeysAsync(keys);
+        if (!isUnauthenticated)
+            await ReserveKeysAsync();
         return hasMore;
+    }
+
+    /// <summary>Waits for the memory that the keys of the parsed commands need while they run.</summary>
+    public Task ReserveKeysAsync()
+    {
+        var keys = CountKeys();
+        return keys > MaxUnreservedKeys ? ReserveKeysAsync(keys) : Task.CompletedTask;
+    }
+
+    /// <summary>Frees the reservations of a blocked client, which has no requests in progress.</summary>
+    public void OnBlocked()
+    {
+        ReleaseReservations();
+        _keyBytes = 0;
+        Charge(_unparsedBytes);
     }
 
     /// <summary>Waits until a blocked client is woken or sends input, which is buffered.</summary>
@@ -124,9 +139,6 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
         Commands.Clear();
         Charge(Math.Max(_unparsedBytes, input.ReadAheadBytes));
     }
-
-    /// <summary>Lets the user's other commands with many keys proceed if this client does not read its responses.</summary>
-    public void BeginWaitForClient() => _manyKeys.BeginWaitForClient();
 
     public void ReleaseReservations()
     {
@@ -168,6 +180,8 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
             // Ignore the cancellation. The connection sends the eviction error instead of running the commands.
         }
         _keyBytes = _manyKeys.Amount;
+        // The wait above needs no timeout, because slow commands lose their reservation after a second.
+        _manyKeys.BeginWaitForClient();
         Charge(_unparsedBytes);
     }
 

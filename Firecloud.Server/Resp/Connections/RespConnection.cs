@@ -139,7 +139,7 @@ internal sealed class RespConnection : IClientContext
 
     public async Task BlockAsync(Func<bool> isReady)
     {
-        _reader.ReleaseReservations();
+        _reader.OnBlocked();
         Session.IsBlocked = true;
         Server.Counters.AddBlockedClients(1);
         try
@@ -167,6 +167,7 @@ internal sealed class RespConnection : IClientContext
             Presence.OnWoken();
             _input.Wake();
         }
+        await _reader.ReserveKeysAsync();
         await LeaveEventLoop();
     }
 
