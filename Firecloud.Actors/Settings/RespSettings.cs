@@ -38,7 +38,10 @@ internal sealed class RespSettings
             reader.ReadInt("resp.scripts.max-instructions", 10_000, int.MaxValue),
             reader.ReadMilliseconds("resp.scripts.max-time", 200, 60_000),
             (int)Math.Min(reader.ReadBytes("resp.scripts.max-memory", 4 * MiB, 1 << 30), maxScriptBytes)
-        );
+        )
+        {
+            MaxTotalBytes = maxScriptBytes,
+        };
         AllowsFlush = reader.ReadBoolean("resp.allow-flushall");
     }
 

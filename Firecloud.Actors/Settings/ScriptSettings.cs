@@ -8,4 +8,8 @@ namespace Firecloud.Actors.Settings;
 /// The maximum memory of one run, in bytes. It applies separately to the Lua state, a response, the arguments of a command
 /// and the values written.
 /// </param>
-internal sealed record ScriptSettings(bool IsEnabled, int MaxInstructions, int MaxTimeMs, int MaxMemoryBytes);
+internal sealed record ScriptSettings(bool IsEnabled, int MaxInstructions, int MaxTimeMs, int MaxMemoryBytes)
+{
+    /// <summary>Gets the maximum memory of the Lua state and the response together, in bytes.</summary>
+    public long MaxTotalBytes { get; init; } = long.MaxValue;
+}

@@ -49,6 +49,18 @@ public sealed class ScriptResourceTests
     }
 
     [Fact]
+    public async Task Script_whose_state_and_buffer_together_exceed_the_memory_of_all_clients_gets_an_error_and_is_not_evicted()
+    {
+        const string Text = "local t = {} for i = 1, 6 do t[i] = ('x'):rep(1e6) end return t";
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 10 MiB", "", [1]);
+        await using var client = await cluster.ConnectAsync();
+
+        Assert.Matches("^-ERR .*max-memory", await client.ExecuteAsync("EVAL", Text, "0"));
+
+        Assert.Equal(":4000000", await client.EvalAsync("return #('x'):rep(4e6)"));
+    }
+
+    [Fact]
     public void LuaInterpreter_returns_the_pages_of_a_script_when_it_is_reset()
     {
         using var interpreter = Start("local s = ('x'):rep(1e6) return {s, s, s}");
@@ -115,13 +127,14 @@ public sealed class ScriptResourceTests
     [Fact]
     public async Task Waiting_script_is_charged_and_is_freed_as_soon_as_its_client_is_evicted()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(RespFairnessTests.EndlessScripts, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal(":1", await client.EvalAsync("return 1"));
         var server = cluster.Resp(0);
         var account = server.Clients.Single().Account;
-        using var occupation = await RespFairnessTests.OccupyAsync(server.Work);
         await client.SendAsync(RespClient.EncodeCommand("EVAL", "local s = ('x'):rep(2e6) while true do end", "0"));
+        await Polling.UntilAsync(() => account.Usage > 2_000_000);
+        using var occupation = await RespFairnessTests.OccupyAsync(server.Work);
         await Polling.UntilAsync(() => server.Work.Count == 1);
         var run = Assert.IsType<ScriptRun>(account.Reclaimable);
         Assert.InRange(run.InterpreterBytes, 1, account.Usage);

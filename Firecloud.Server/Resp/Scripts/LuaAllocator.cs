@@ -13,8 +13,9 @@ internal interface IScriptMeter
 
 /// <summary>Allocates the memory of one interpreter, enforces the script's memory limit and charges its client.</summary>
 /// <param name="maxBytes">The memory limit of a script.</param>
+/// <param name="maxTotalBytes">The limit for the Lua state and the <see cref="ScriptBuffer"/> together.</param>
 /// <param name="budget">The execution budget, which is used to stop a script that exceeds a limit.</param>
-internal sealed class LuaAllocator(long maxBytes, LuaBudget budget) : IDisposable
+internal sealed class LuaAllocator(long maxBytes, long maxTotalBytes, LuaBudget budget) : IDisposable
 {
     /// <summary>
     /// The maximum number of entries in the hash part of a Lua table. The limit is needed because a rehash cannot be interrupted,
@@ -47,6 +48,9 @@ internal sealed class LuaAllocator(long maxBytes, LuaBudget budget) : IDisposabl
 
     public long MaxBytes => maxBytes;
 
+    /// <summary>Gets the size to which the <see cref="ScriptBuffer"/> may grow.</summary>
+    public long MaxBufferBytes => Math.Min(maxBytes, maxTotalBytes - StateBytes);
+
     /// <summary>Gets the size of the pages that the Lua state occupies.</summary>
     public long StateBytes => _heap.UsedBytes - _bufferBytes;
 
@@ -68,7 +72,9 @@ internal sealed class LuaAllocator(long maxBytes, LuaBudget budget) : IDisposabl
     /// </summary>
     public bool MayRefuse { get; set; }
 
-    private long MaxHeapBytes => maxBytes + _bufferBytes;
+    private long MaxStateBytes => Math.Min(maxBytes, maxTotalBytes - _bufferBytes);
+
+    private long MaxHeapBytes => MaxStateBytes + _bufferBytes;
 
     public void Start()
     {
@@ -80,7 +86,13 @@ internal sealed class LuaAllocator(long maxBytes, LuaBudget budget) : IDisposabl
     public void Resume() => _refusals = 0;
 
     /// <summary>Returns true if the Lua state can store a string of the given size within the memory limit.</summary>
-    public bool CanStore(long bytes) => StateBytes + bytes + (bytes / 16) + LuaHeap.ChunkBytes <= maxBytes || FitsExactly(bytes);
+    /// <param name="bytes">The size of the string.</param>
+    /// <param name="bufferedBytes">The part of the <see cref="ScriptBuffer"/> that counts toward the script's limit too.</param>
+    public bool CanStore(long bytes, long bufferedBytes)
+    {
+        var limitBytes = Math.Min(maxBytes - bufferedBytes, MaxStateBytes);
+        return StateBytes + bytes + (bytes / 16) + LuaHeap.ChunkBytes <= limitBytes || FitsExactly(bytes, limitBytes);
+    }
 
     /// <summary>Implements lua_Alloc. For a new block, Lua passes the type of the object as the old size.</summary>
     [MethodImpl(MethodImplOptions.NoInlining)]
@@ -126,6 +138,7 @@ internal sealed class LuaAllocator(long maxBytes, LuaBudget budget) : IDisposabl
     {
         if (bytes < MinAdvanceChargeBytes)
             return;
+        _heap.Trim(maxTotalBytes - _managedBytes - bytes);
         Charge(Bytes + bytes);
         budget.ThrowIfStopped();
     }
@@ -164,13 +177,13 @@ internal sealed class LuaAllocator(long maxBytes, LuaBudget budget) : IDisposabl
 
     // Allocations that cannot be refused may have added a chunk above the limit, although a garbage collection would have made
     // room. The script may continue in the free blocks of its chunks, unless this has happened often.
-    private bool FitsExactly(long bytes)
+    private bool FitsExactly(long bytes, long limitBytes)
     {
         var growthBytes = _heap.GetGrowthBytes(bytes + StringOverheadBytes);
         if (growthBytes == 0)
-            return StateBytes <= maxBytes + (maxBytes / 16);
+            return StateBytes <= limitBytes + (limitBytes / 16);
         _heap.EmptyCache();
-        return StateBytes + growthBytes <= maxBytes;
+        return StateBytes + growthBytes <= limitBytes;
     }
 
     // After a refused allocation, only Lua's retry with the same size, which follows a garbage collection, may succeed.
@@ -196,7 +209,10 @@ internal sealed class LuaAllocator(long maxBytes, LuaBudget budget) : IDisposabl
 
     private void Charge(long bytes)
     {
-        if (Meter?.TryCharge(bytes) == false)
+        // Rounding and allocations that cannot be refused may exceed the limit, but must not cause the client's eviction.
+        if (bytes - maxTotalBytes > maxTotalBytes / 32)
+            budget.Stop(LuaInterpreter.CreateMemoryError(maxBytes));
+        else if (Meter?.TryCharge(bytes) == false)
             budget.Stop(new OperationCanceledException());
     }
 

@@ -72,7 +72,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
     public LuaInterpreter(ScriptSettings settings)
     {
         _budget = new LuaBudget(settings.MaxInstructions);
-        _memory = new LuaAllocator(settings.MaxMemoryBytes, _budget);
+        _memory = new LuaAllocator(settings.MaxMemoryBytes, settings.MaxTotalBytes, _budget);
         _self = new GCHandle<LuaInterpreter>(this);
         _main = lua_newstate(&Reallocate, GCHandle<LuaInterpreter>.ToIntPtr(_self));
         *GetExtraSpace(_main) = GCHandle<LuaInterpreter>.ToIntPtr(_self); // New Lua threads inherit this handle.

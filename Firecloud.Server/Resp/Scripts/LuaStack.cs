@@ -160,7 +160,7 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     /// </summary>
     public int PushBuffer()
     {
-        CheckLimit(2L * Buffer.Length);
+        CheckLimit(Buffer.Length, bufferedBytes: Buffer.Length);
         memory.ChargeInAdvance(Buffer.Length);
         PushString(thread, Buffer.Span);
         return 1;
@@ -217,12 +217,12 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     }
 
     /// <summary>Stops the script if allocating the given number of bytes would exceed its memory limit.</summary>
-    public void CheckLimit(long bytes)
+    public void CheckLimit(long bytes, long bufferedBytes = 0)
     {
-        if (memory.CanStore(bytes))
+        if (memory.CanStore(bytes, bufferedBytes))
             return;
         _ = lua_gc(main, LuaGC.Collect);
-        if (!memory.CanStore(bytes))
+        if (!memory.CanStore(bytes, bufferedBytes))
             throw LuaInterpreter.CreateMemoryError(memory.MaxBytes);
         budget.Check();
     }

@@ -108,9 +108,12 @@ internal sealed unsafe class ScriptBuffer(LuaAllocator memory, LuaBudget budget)
 
     private void Grow(long count)
     {
-        if (count > memory.MaxBytes - Length)
+        if (count > memory.MaxBufferBytes - Length)
             throw LuaInterpreter.CreateMemoryError(memory.MaxBytes);
-        Resize((int)Math.Max(OffsetBytes + Length + count, Math.Min(2L * (OffsetBytes + Capacity), memory.MaxBytes)));
+        // Near the limit, the buffer leaves most of the remaining memory to the Lua state.
+        var spareBytes = (memory.MaxBufferBytes - Length - count) / 4;
+        var neededBytes = OffsetBytes + Length + count;
+        Resize((int)Math.Clamp(2L * (OffsetBytes + Capacity), neededBytes, neededBytes + spareBytes));
         budget.ThrowIfStopped();
     }
 

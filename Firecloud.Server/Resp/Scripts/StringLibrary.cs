@@ -83,7 +83,7 @@ internal static class StringLibrary
     {
         var text = lua.GetString(1);
         var bytes = text.Length * Math.Clamp(lua.GetInteger(2), 0, int.MaxValue);
-        lua.CheckLimit(2 * bytes);
+        lua.CheckLimit(bytes, bufferedBytes: bytes);
         var result = lua.Buffer.Append(bytes);
         text[..Math.Min(text.Length, result.Length)].CopyTo(result);
         for (var length = text.Length; length < result.Length; length *= 2)

@@ -35,7 +35,7 @@ internal static class TableEntries
         {
             // The list doubles its capacity.
             var growthBytes = (long)lua.Entries.Capacity * Unsafe.SizeOf<MapEntry>();
-            lua.CheckLimit((2 * growthBytes) + lua.Buffer.Length);
+            lua.CheckLimit(2 * growthBytes, bufferedBytes: lua.Buffer.Length);
             lua.Memory.AddManagedBytes(growthBytes);
         }
         lua.Entries.Add(entry);
@@ -48,7 +48,7 @@ internal static class TableEntries
         if (entries.Length > 1)
         {
             lua.ChargeValue(lua.Buffer.Length - entries[0].Start);
-            lua.CheckLimit(2L * lua.Buffer.Length);
+            lua.CheckLimit(lua.Buffer.Length, bufferedBytes: lua.Buffer.Length);
             lua.Buffer.Sort(entries);
         }
         CollectionsMarshal.SetCount(lua.Entries, first);
