@@ -87,8 +87,8 @@ internal sealed class AcceptCall(
 
     public Record Record { get; } = record;
 
-    /// <summary>Gets the client request that caused the write, or null for an internal write by the owner.</summary>
-    public PendingOperation? PendingOperation { get; } = pendingOperation;
+    /// <summary>Gets or sets the client request that awaits the reply, or null if it has one or the write is internal.</summary>
+    public PendingOperation? PendingOperation { get; set; } = pendingOperation;
 
     public (bool Writes, bool KeepsPrevious, Outcome Outcome, long Number) Decision { get; } =
         (decision.Writes, decision.KeepsPrevious, decision.Outcome, decision.Number);

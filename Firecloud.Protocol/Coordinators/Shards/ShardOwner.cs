@@ -264,6 +264,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
                     pendingOperation.Origin,
                     accept.DelayMs == 0 ? reply : reply with { DelayMs = accept.DelayMs }
                 );
+                // The retransmission backlog counts only the record, which can be far smaller than the request.
+                accept.PendingOperation = null;
             }
         }
         state.InFlight.RemoveFirst(decided);

@@ -1,5 +1,6 @@
 // Tests the resource limits of a coordinator. Also tests which requests the coordinator refuses when it has no quorum or the
 // disks are full.
+using Firecloud.Protocol.Coordinators.Shards;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
@@ -30,6 +31,21 @@ public class OwnerBoundsTests
                 == ReplicaOperation.Prepare
             );
         Assert.InRange(evicted, 5, 6);
+    }
+
+    // The retry of a failed compare-and-set writes a small record, and the backlog counts only that record.
+    [Fact]
+    public void Write_that_a_member_has_missed_does_not_retain_its_request()
+    {
+        var owner = new OwnerHarness().BecomeOwner();
+        owner.Retry(1, Operation.CompareAndSet([1], new byte[100_000]));
+
+        owner.DeliverAll(_ => true, members: [0, 1, 2]);
+
+        Assert.NotNull(owner.ReplyTo(1));
+        var callId = owner.PendingFor(3).Last(item => item.Operation == ReplicaOperation.Accept).CallId;
+        Assert.True(owner.Proposer.Context.Calls.TryGetValue(callId, out var call));
+        Assert.Null(Assert.IsType<AcceptCall>(call).PendingOperation);
     }
 
     // A single pass over many keys, such as a bulk load, must not evict the frequently used keys from the owner's cache.
