@@ -63,7 +63,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private static readonly TimeSpan RecheckDelay = TimeSpan.FromMilliseconds(5);
 
     private readonly Firecloud.Protocol.Coordinators.Coordinator _coordinator;
-    private readonly UndecodedFrameQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
+    private readonly UndecodedFrameQueue _clientQueue = new(
+        maxBytesPerFlush: 64 << 10,
+        maxQueuedBytes: AvailableMemory.GetFraction(32 << 20, divisor: 24)
+    );
     private readonly StartupRequestBuffer _startupRequests;
     private readonly OverloadDetector _overload = new();
     private readonly CacheExchange _caches = new();

@@ -445,7 +445,8 @@ internal sealed class NodeContext
             message = _codec.Decode(frame.Bytes.Span, isFromClient);
             return true;
         }
-        catch (MalformedBytesException e)
+        // Decoding changes no state, so a client's frame that does not fit into the heap can be dropped. The client retries.
+        catch (Exception e) when (e is MalformedBytesException || (e is OutOfMemoryException && isFromClient))
         {
             _shared.LogUndecodableMessage(e.Message);
             return false;

@@ -36,9 +36,10 @@ internal sealed class NodeSettings
             );
         DeclaredClusterId = ClusterIdSetting.Read(reader) is var id && Configuration.Placement.Cell == 0 ? id : 0;
         Storage = new StorageSettings(reader, Configuration, Self, isSpare: Join is not null);
+        var autoCommitBytes = GetAutoCommitBytes(AvailableMemory.Bytes);
         Limits = new SizeLimits(reader.ReadBytes("limits.key", 1, 65536), reader.ReadBytes("limits.value", 1, 8 << 20))
         {
-            MaxCommitBytes = reader.ReadBytes("limits.transaction", 64 << 10, 48 << 20),
+            MaxCommitBytes = reader.ReadBytesOrAuto("limits.transaction", 64 << 10, 48 << 20, autoCommitBytes),
         };
         RequestTimeoutMs = reader.ReadMilliseconds("request-timeout", 10, 600_000);
         SlowLogThreshold = TimeSpan.FromMilliseconds(reader.ReadMilliseconds("slow-log-threshold", 0, 600_000));
@@ -206,6 +207,14 @@ internal sealed class NodeSettings
         }
         return XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(text.ToString()));
     }
+
+    /// <summary>Returns the default of <c>limits.transaction</c> for a heap size, in bytes.</summary>
+    /// <remarks>
+    /// Each queue admits a message that exceeds its budget, and each stage copies a commit. An owner under load therefore holds
+    /// about 20 times the largest commit, in addition to its caches and the reserve of the garbage collector.
+    /// </remarks>
+    internal static long GetAutoCommitBytes(long heapBytes) =>
+        AvailableMemory.GetFraction(16 << 20, divisor: 32, heapBytes - (256 << 20));
 
     private static GatewayLimits ReadGatewayLimits(ConfigReader reader) =>
         new(

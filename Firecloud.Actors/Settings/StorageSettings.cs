@@ -57,7 +57,8 @@ internal sealed class StorageSettings
         Caches = ReadCaches(reader);
         var cacheEntries = reader.ReadStrings("storage.caches").Distinct().Order(StringComparer.Ordinal);
         CachesChecksum = Crc32.HashToUInt32(Encoding.UTF8.GetBytes(string.Join('\n', cacheEntries)));
-        var writeBufferBytes = reader.ReadLongBytes("advanced.storage.write-buffer", MiB, 1 << 30);
+        var autoBufferBytes = AvailableMemory.GetFraction(32 * MiB, divisor: 48);
+        var writeBufferBytes = reader.ReadBytesOrAuto("advanced.storage.write-buffer", MiB, 1 << 30, autoBufferBytes);
         var reserveBytes = reader.ReadLongBytes("advanced.storage.reserve", 0, TiB);
         if (reserveBytes != 0 && reserveBytes < 3 * writeBufferBytes)
         {

@@ -15,7 +15,6 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class ForgedFrameTests(ITestOutputHelper output)
 {
     private const int MiB = 1 << 20;
-    private const long NativeBytes = 256 * MiB; // The runtime, its libraries and the stacks.
     private const string MonitorSecret = TestSecrets.Old;
     private const string ReaderSecret = TestSecrets.New;
     private const string WriterSecret = TestSecrets.Other;
@@ -43,6 +42,7 @@ public sealed class ForgedFrameTests(ITestOutputHelper output)
         await cluster.UntilReadyAsync();
         var victim = cluster.Client.WithTimeout(Polling.Timeout);
         await victim.PutAsync("large", new byte[MiB]);
+        var maxTransactionBytes = (int)(await victim.GetLimitsAsync()).MaxTransactionBytes;
         var oversized = ForgedFrames.Create(MessageKind.Requests, 49 * MiB).First(f => f.Name == "too many snapshot reads").Frame;
         var status = Codec.AnyCluster.Encode(new StatusRequest());
         var largeGets = ForgedFrames.Repeat(1024, new Key("large"), Operation.Get);
@@ -50,7 +50,7 @@ public sealed class ForgedFrameTests(ITestOutputHelper output)
         (byte[], int)[] large =
         [
             (oversized, 1),
-            .. ForgedFrames.Create(MessageKind.Requests, 16 * MiB).Select(f => (f.Frame, 1)),
+            .. ForgedFrames.Create(MessageKind.Requests, maxTransactionBytes).Select(f => (f.Frame, 1)),
         ];
         using var timeout = new CancellationTokenSource(3 * Polling.Timeout);
 
@@ -67,8 +67,8 @@ public sealed class ForgedFrameTests(ITestOutputHelper output)
 
         Assert.True(cluster.RunningNodes.Count() == cluster.Count, cluster.Logs);
         await attack;
-        output.WriteLine($"The attacked node had at most {cluster.Node(0).PeakResidentBytes / MiB} MiB of resident memory.");
-        Assert.InRange(cluster.Node(0).PeakResidentBytes, 0, heapBytes + NativeBytes);
+        output.WriteLine($"The attacked node had at most {cluster.Node(0).PeakAnonymousBytes / MiB} MiB of anonymous memory.");
+        Assert.InRange(cluster.Node(0).PeakAnonymousBytes, 0, containerMiB * MiB);
         Assert.DoesNotContain("OutOfMemory", cluster.Logs, StringComparison.Ordinal);
 
         Task AttackAsync(string secret, int sessions, (byte[] Frame, int Copies)[] frames) =>

@@ -69,6 +69,13 @@ internal sealed class ConfigReader(Config config, string path)
 
     public int ReadBytes(string key, long min, long max) => (int)ReadLongBytes(key, min, max);
 
+    /// <summary>
+    /// Reads a size in bytes. The value 0 selects <paramref name="autoBytes"/>, rounded down to whole mebibytes so that similar
+    /// machines select the same size.
+    /// </summary>
+    public long ReadBytesOrAuto(string key, long min, long max, long autoBytes) =>
+        ReadLongBytes(key, 0, TiB) == 0 ? autoBytes / MiB * MiB : ReadLongBytes(key, min, max);
+
     /// <summary>Reads a size in bytes that may exceed 2 GiB.</summary>
     public long ReadLongBytes(string key, long min, long max) =>
         ReadInRange(key, () => config.GetByteSize(key) ?? throw new FormatException("no size"), min, max, " B");

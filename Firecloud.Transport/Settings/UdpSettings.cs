@@ -65,7 +65,7 @@ internal sealed class UdpSettings
             advanced.ReadMicroseconds("hold-down", 100, 60_000)
         );
         RelayBytesPerSecond = advanced.ReadLongBytes("relay-rate", 0, 16L << 30);
-        ClientBufferBytes = advanced.ReadMemoryLimit("client-buffers", 256 << 20, divisor: 4);
+        ClientBufferBytes = advanced.ReadMemoryLimit("client-buffers", 256 << 20, divisor: 6);
         MaxClientAssociations = advanced.ReadInt("client-max-associations", 2, 10_000);
         ClientPermissions = new(advanced.ReadStrings("client-paths"), advanced.ReadInts("client-serializers"), [])
         {

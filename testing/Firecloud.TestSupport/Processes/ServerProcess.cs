@@ -78,6 +78,9 @@ internal sealed class ServerProcess : IAsyncDisposable
     /// <summary>Gets the highest <see cref="ResidentBytes"/> since the start or <see cref="ResetPeakResidentBytes"/>.</summary>
     public long PeakResidentBytes => ReadStatusBytes("VmHWM:");
 
+    /// <summary>Gets <see cref="PeakResidentBytes"/> without the current pages of files, which a container can evict.</summary>
+    public long PeakAnonymousBytes => PeakResidentBytes - ReadStatusBytes("RssFile:");
+
     /// <summary>Sets <see cref="PeakResidentBytes"/> to the current resident set size. See proc_pid_clear_refs(5).</summary>
     public void ResetPeakResidentBytes() => File.WriteAllText($"/proc/{Id}/clear_refs", "5");
 
