@@ -167,9 +167,7 @@ public sealed class PageTests : IAsyncLifetime
         foreach (var width in (int[])[1280, 390])
         {
             await page.SetViewportSizeAsync(width, 1400);
-            await page.ScreenshotAsync(
-                new() { Path = Path.Combine(ScreenshotDirectory, $"{name}-{width}.png"), FullPage = true }
-            );
+            await CaptureAsync(page, $"{name}-{width}");
             Assert.InRange(await page.EvaluateAsync<int>("document.documentElement.scrollWidth"), 1, width);
         }
         await page.SetViewportSizeAsync(original.Width, original.Height);
@@ -177,13 +175,33 @@ public sealed class PageTests : IAsyncLifetime
 
     private static async Task CaptureAndCheckAccessibilityAsync(IPage page, string name)
     {
-        await page.ScreenshotAsync(new() { Path = Path.Combine(ScreenshotDirectory, $"{name}.png"), FullPage = true });
+        await CaptureAsync(page, name);
         var axeResult = await page.RunAxe();
         Assert.True(
             axeResult.Violations.Length == 0,
             string.Join('\n', axeResult.Violations.Select(v => $"{name}: {v.Id}: {v.Help}"))
         );
     }
+
+    // On a busy machine, Chromium can fail to produce a frame for the screenshot.
+    private static Task CaptureAsync(IPage page, string name) =>
+        Polling.UntilAsync(
+            async () =>
+            {
+                try
+                {
+                    await page.ScreenshotAsync(
+                        new() { Path = Path.Combine(ScreenshotDirectory, $"{name}.png"), FullPage = true }
+                    );
+                    return true;
+                }
+                catch (PlaywrightException e) when (e.Message.Contains("Unable to capture screenshot", StringComparison.Ordinal))
+                {
+                    return false;
+                }
+            },
+            $"the screenshot {name}"
+        );
 
     private async Task WaitForValueAsync(string? value)
     {
