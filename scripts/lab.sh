@@ -12,15 +12,24 @@ usage: scripts/lab.sh [all|mission|health|NAME …] [--peer etcd] [--profile NAM
        scripts/lab.sh cells [NAME …] [--seed N] [--settings FILE] [--out FOLDER]    inject faults while shards move between cells
        scripts/lab.sh endurance [--minutes N] [--seed N] [--keys N] [--rate N] [--cells 1|2] [--profile NAME]
                                 [--settings FILE] [--out FOLDER]
+       scripts/lab.sh bottleneck [firecloud] [etcd] [--mbits N] [--queue-ms N] [--value-bytes N] [--steps X,X] [--seconds N]
+                                 [--connections N] [--forwarded] [--tcp] [--members 3|4] [--settings FILE] [--out FOLDER]
        scripts/lab.sh report FOLDER         write the report of a running or finished endurance run
        scripts/lab.sh list                  list the scenarios
        scripts/lab.sh compare FOLDER …      compare the results of earlier runs
 --profile NAME   emulate the network and disk delays of a deployment: local, zones or regions
---seconds N      scale every scenario to last N seconds
+--seconds N      scale every scenario to last N seconds, or offer each step for N seconds (default: 10)
 --minutes N      run mixed workloads under random faults for N minutes (default: 90)
 --keys N         load N keys before the endurance run (default: 1000000)
 --rate N         pace the endurance run at N steps per second (default: 75)
 --cells N        grow the cluster of the endurance run to N cells and back (default: 2)
+--mbits N        limit the uplink of each member to N Mbit/s, 2 to 1000 (default: 100)
+--queue-ms N     give each uplink a queue of N ms, 5 to 500 (default: 20)
+--value-bytes N  write values of N bytes (default: 20000)
+--steps X,X      offer these multiples of the capacity (default: 0.5,1,2,5,10)
+--connections N  write over at most N connections (default: 2000)
+--forwarded      connect the clients to a member other than the owner or leader
+--tcp            let one TCP connection compete for the owner's uplink
 --settings FILE  apply the HOCON settings in FILE to all nodes
 --out FOLDER     write the result table, one timeline per scenario, the logs and results.json to FOLDER
 TEXT
@@ -54,8 +63,8 @@ if [[ "${1:-}" == cells ]]; then
     export DOTNET_TieredCompilation=0 DOTNET_gcServer=0 DOTNET_EnableWriteXorExecute=0 DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0
 elif [[ "${1:-}" == health ]]; then
     export DOTNET_TieredCompilation=0
-elif [[ "${1:-}" == endurance ]]; then
-    # The garbage collector keeps its settings, because the run measures memory.
+elif [[ "${1:-}" == endurance || "${1:-}" == bottleneck ]]; then
+    # The garbage collector keeps its settings, because these runs measure memory or throughput.
     export DOTNET_TieredCompilation="${DOTNET_TieredCompilation:-0}" DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0
 fi
 exec dotnet testing/Firecloud.Lab/bin/Release/net10.0/Firecloud.Lab.dll "$@"

@@ -3,6 +3,7 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text.Json;
+using Firecloud.Lab.Bottleneck;
 using Firecloud.Lab.Cells;
 using Firecloud.Lab.Endurance;
 using Firecloud.Lab.Faults;
@@ -89,6 +90,8 @@ internal static class LabProgram
         Directory.CreateDirectory(arguments.Out);
         if (arguments.Names is ["cells", ..])
             return await RunCellsAsync(arguments, stop.Token);
+        if (arguments.Names is ["bottleneck", ..])
+            return await RunBottleneckAsync(arguments, stop.Token);
         if (arguments.Names is ["endurance"])
         {
             await EnduranceRun.RunAsync(arguments, stop.Token);
@@ -118,6 +121,48 @@ internal static class LabProgram
             : report.MissedTargets.Count > 0 ? ExitTargetMissed
             : 0;
     }
+
+    private static async Task<int> RunBottleneckAsync(LabArguments arguments, CancellationToken stop)
+    {
+        string[] stores = [.. arguments.Names.Skip(1).DefaultIfEmpty(arguments.Peer)];
+        if (stores.Except(["firecloud", "etcd"]).FirstOrDefault() is { } unknown)
+            throw new ScenarioException($"Unknown store '{unknown}'. Valid names: firecloud, etcd.");
+        if (arguments.Profile is not null)
+            throw new ScenarioException("The bottleneck run cannot add the delays of a profile. Remove --profile.");
+        var results = new List<BottleneckResult>();
+        foreach (var store in stores)
+        {
+            try
+            {
+                results.Add(await BottleneckRun.RunAsync(store, arguments, stop));
+            }
+            catch (Exception e) when (IsRunFailure(e))
+            {
+                Console.WriteLine($"FAILED {store}: could not be run: {e.Message}");
+            }
+        }
+        if (results.Count == 0)
+            return ExitFailed;
+        var table = BottleneckReport.FormatTable(results, arguments.Bottleneck);
+        var chart = BottleneckReport.Draw(results, arguments.Bottleneck);
+        await File.WriteAllTextAsync(Path.Combine(arguments.Out, "table.md"), table, stop);
+        await File.WriteAllTextAsync(Path.Combine(arguments.Out, "bottleneck.svg"), chart, stop);
+        Console.WriteLine($"\n{table}\nTable, chart and logs: {arguments.Out}");
+        var missedTargets = results.Where(r => r.Store == "firecloud").SelectMany(r => r.FindMissedTargets()).ToList();
+        missedTargets.ForEach(missed => Console.WriteLine($"missed: {missed}"));
+        return results.Count < stores.Length ? ExitFailed
+            : missedTargets.Count > 0 ? ExitTargetMissed
+            : 0;
+    }
+
+    private static bool IsRunFailure(Exception e) =>
+        e
+            is InvalidOperationException
+                or TimeoutException
+                or IOException
+                or RpcException
+                or HttpRequestException
+                or SetupException;
 
     private static int ReportEndurance(string directory)
     {
@@ -215,8 +260,7 @@ internal static class LabProgram
             );
             return result with { Scenario = scenario.Name };
         }
-        catch (Exception e)
-            when (e is InvalidOperationException or TimeoutException or IOException or RpcException or SetupException)
+        catch (Exception e) when (IsRunFailure(e))
         {
             Console.WriteLine($"{scenario.Name, -24} could not be run");
             setupFailures.Add($"FAILED {scenario.Name}: could not be run: {e.Message}");
@@ -267,7 +311,7 @@ internal sealed record LabArguments
 
     public int Members { get; init; } = 4;
 
-    /// <summary>Gets the duration of each scenario in seconds, or null to use the duration in the scenario file.</summary>
+    /// <summary>Gets the duration of each scenario or load step in seconds, or null to use its default.</summary>
     public int? Seconds { get; init; }
 
     /// <summary>Gets the duration of an endurance run.</summary>
@@ -285,6 +329,8 @@ internal sealed record LabArguments
     /// <summary>Gets the profile for every scenario, or null to use the profile in the scenario file.</summary>
     public DeploymentProfile? Profile { get; init; }
 
+    public BottleneckOptions Bottleneck { get; init; } = new();
+
     public int? Seed { get; init; }
 
     /// <summary>
@@ -301,6 +347,7 @@ internal sealed record LabArguments
         var (arguments, names) = (new LabArguments(), new List<string>());
         for (var i = 0; i < args.Length; i++)
         {
+            var bottleneck = arguments.Bottleneck;
             arguments = args[i] switch
             {
                 "list" => arguments with { List = true },
@@ -317,6 +364,13 @@ internal sealed record LabArguments
                 "--keys" => arguments with { Keys = ReadNumber(100, 100_000_000) },
                 "--rate" => arguments with { Rate = ReadNumber(10, 10_000) },
                 "--cells" => arguments with { Cells = ReadNumber(1, 2) },
+                "--mbits" => With(bottleneck with { MegabitsPerSecond = ReadNumber(2, 1000) }),
+                "--queue-ms" => With(bottleneck with { QueueMs = ReadNumber(5, 500) }),
+                "--value-bytes" => With(bottleneck with { ValueBytes = ReadNumber(1, 16 << 20) }),
+                "--steps" => With(bottleneck with { Steps = [.. ReadValue().Split(',').Select(ParseStep).Order()] }),
+                "--connections" => With(bottleneck with { Connections = ReadNumber(1, 9000) }),
+                "--forwarded" => With(bottleneck with { IsForwarded = true }),
+                "--tcp" => With(bottleneck with { HasCompetitor = true }),
                 "--seed" => arguments with { Seed = ReadNumber(0, int.MaxValue) },
                 "--out" => arguments with { Out = ReadValue() },
                 "--settings" => arguments with
@@ -326,8 +380,7 @@ internal sealed record LabArguments
                         : throw InvalidValue("--settings must be an existing file"),
                 },
                 _ when args[i].StartsWith('-') => throw new ScenarioException(
-                    $"Unknown option '{args[i]}'. Valid options: --peer, --members, --seconds, --minutes, --keys, --rate, "
-                        + "--profile, --seed, --settings, --out."
+                    $"Unknown option '{args[i]}'. To list the options, run scripts/lab.sh --help."
                 ),
                 _ => AddScenarioName(args[i]),
             };
@@ -343,6 +396,13 @@ internal sealed record LabArguments
                 && number <= max
                     ? number
                     : throw InvalidValue($"{args[i - 1]} must be an integer from {min} to {max}");
+
+            double ParseStep(string text) =>
+                double.TryParse(text, CultureInfo.InvariantCulture, out var step) && step is >= 0.01 and <= 100
+                    ? step
+                    : throw InvalidValue("--steps must be numbers from 0.01 to 100, separated by commas");
+
+            LabArguments With(BottleneckOptions options) => arguments with { Bottleneck = options };
 
             LabArguments AddScenarioName(string name)
             {

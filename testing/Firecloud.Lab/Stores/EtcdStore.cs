@@ -10,6 +10,7 @@ namespace Firecloud.Lab.Stores;
 /// <summary>Runs etcd members with the default settings (heartbeat interval 100 ms, election timeout 1 s).</summary>
 internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(network, members)
 {
+    private const int ClientPort = 2379;
     private static readonly TimeSpan AdminTimeout = TimeSpan.FromSeconds(5);
 
     private readonly HashSet<int> _replaced = [];
@@ -75,6 +76,12 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
         throw new InvalidOperationException("No etcd member reports that it is the leader.");
     }
 
+    public override async Task<StoreEvents> ReadEventsAsync(IReadOnlyList<ServerProcess> nodes)
+    {
+        var pages = await ReadMetricsAsync(ClientPort);
+        return new StoreEvents { OwnerChanges = pages.Max(page => ParseCounter(page, "etcd_server_leader_changes_seen_total")) };
+    }
+
     public override ILabClient CreateNodeClient(int member) => new EtcdLabClient([ClientUrl(member)]);
 
     public override Task<ILabClient> CreateClusterClientAsync() =>
@@ -84,5 +91,5 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
 
     private string PeerUrl(int member) => $"http://{Network.Address(member)}:2380";
 
-    private string ClientUrl(int member) => $"http://{Network.Address(member)}:2379";
+    private string ClientUrl(int member) => $"http://{Network.Address(member)}:{ClientPort}";
 }

@@ -18,6 +18,8 @@ internal sealed class FirecloudStore : LabStore
     public const int RespPort = 7379;
     public const string Secret = "jMSOQGSr2yG8UNaA3x7tiR7sedN_TyKY36McuiYsEY4";
     private const int Port = 8808;
+    private const int HttpPort = 9808;
+    private const string DemotionEvent = "F219";
 
     private readonly ProcessCluster _cluster;
     private readonly HashSet<int> _removed = [];
@@ -39,6 +41,9 @@ internal sealed class FirecloudStore : LabStore
             }
         );
     }
+
+    /// <summary>Gets the settings that <see cref="ReadEventsAsync"/> requires.</summary>
+    public static string MetricsSettings => $"firecloud.http.listen = \"0.0.0.0:{HttpPort}\"";
 
     public override IReadOnlyList<int> Votes { get; }
 
@@ -79,6 +84,17 @@ internal sealed class FirecloudStore : LabStore
     }
 
     public override Task<int> GetMasterAsync() => Task.FromResult(0);
+
+    public override async Task<StoreEvents> ReadEventsAsync(IReadOnlyList<ServerProcess> nodes)
+    {
+        var pages = await ReadMetricsAsync(HttpPort);
+        return new StoreEvents(
+            Suspicions: pages.Sum(page => ParseCounter(page, "firecloud_suspicions_total")),
+            // Every member logs the same demotion.
+            OwnerChanges: nodes.Max(node => node.Log.AsSpan().Count(DemotionEvent)),
+            RouteChanges: pages.Sum(page => ParseCounter(page, "firecloud_routes_changed_total"))
+        );
+    }
 
     /// <summary>Replaces a member with a node on a new port, which the cluster treats as a different address.</summary>
     public override async Task ReplaceMemberAsync(int member)

@@ -1,3 +1,4 @@
+using System.Globalization;
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Network;
 using Firecloud.TestSupport.Processes;
@@ -10,6 +11,7 @@ namespace Firecloud.Lab.Stores;
 internal abstract class LabStore(LabNetwork network, int members) : IAsyncDisposable
 {
     protected static readonly TimeSpan ReadyTimeout = TimeSpan.FromSeconds(60);
+    private static readonly HttpClient Http = new(new SocketsHttpHandler { UseProxy = false });
 
     public int Members => members;
 
@@ -66,6 +68,9 @@ internal abstract class LabStore(LabNetwork network, int members) : IAsyncDispos
     /// <summary>Returns the index of the master or, for etcd, the leader.</summary>
     public abstract Task<int> GetMasterAsync();
 
+    /// <summary>Returns the events since the start of the given processes, which must be those of all members.</summary>
+    public abstract Task<StoreEvents> ReadEventsAsync(IReadOnlyList<ServerProcess> nodes);
+
     /// <summary>Creates a client that sends requests only to the given member.</summary>
     public abstract ILabClient CreateNodeClient(int member);
 
@@ -73,4 +78,17 @@ internal abstract class LabStore(LabNetwork network, int members) : IAsyncDispos
     public abstract Task<ILabClient> CreateClusterClientAsync();
 
     public virtual ValueTask DisposeAsync() => ValueTask.CompletedTask;
+
+    /// <summary>Returns the value of a counter on a page of Prometheus metrics.</summary>
+    protected static int ParseCounter(string page, string name)
+    {
+        var line = page.Split('\n').Single(each => each.Split('{', ' ')[0] == name);
+        return int.Parse(line.Split(' ')[^1], CultureInfo.InvariantCulture);
+    }
+
+    /// <summary>Returns the page of Prometheus metrics of each member.</summary>
+    protected Task<string[]> ReadMetricsAsync(int port) =>
+        Task.WhenAll(
+            Enumerable.Range(0, members).Select(i => Http.GetStringAsync($"http://{network.Address(i)}:{port}/metrics"))
+        );
 }

@@ -2,7 +2,6 @@ using System.ComponentModel;
 using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
-using System.Runtime.InteropServices;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.TestSupport.Network;
@@ -78,8 +77,8 @@ internal sealed class DelayedNetwork : IAsyncDisposable
     /// <exception cref="SocketException">A datagram was lost.</exception>
     public async Task<double[]> MeasureRoundTripAsync(int from, int to)
     {
-        using var sender = await InNamespaceAsync(from, () => OpenProbe(from));
-        using var responder = await InNamespaceAsync(to, () => OpenProbe(to));
+        using var sender = await Slot.InNamespaceAsync(from, () => OpenProbe(from));
+        using var responder = await Slot.InNamespaceAsync(to, () => OpenProbe(to));
         return await Task.Run(() => Enumerable.Range(0, Probes).Select(_ => Exchange(sender, responder)).ToArray());
     }
 
@@ -115,7 +114,7 @@ internal sealed class DelayedNetwork : IAsyncDisposable
         Disks = await DelayedDisks.CreateAsync(Slot.WorkDirectory, members);
         int[] all = [.. Enumerable.Range(0, members)];
         _delayer = new PacketDelayer(
-            await Task.WhenAll(all.Select(i => InNamespaceAsync(i, () => PacketDelayer.OpenDevice(Device))))
+            await Task.WhenAll(all.Select(i => Slot.InNamespaceAsync(i, () => PacketDelayer.OpenDevice(Device))))
         );
         foreach (var member in all)
         {
@@ -129,23 +128,4 @@ internal sealed class DelayedNetwork : IAsyncDisposable
             await LabSlot.ConfigureAsync(Slot.InNamespace(member, "ip", "-batch", "-"), lines);
         }
     }
-
-    // Runs a function on a temporary thread inside a member's network namespace. Any socket or device that it opens stays in that
-    // namespace. The caller resumes on the thread pool, outside the namespace.
-    private Task<T> InNamespaceAsync<T>(int member, Func<T> open) =>
-        Task
-            .Factory.StartNew(
-                () =>
-                {
-                    using var file = File.OpenHandle($"/var/run/netns/{Slot.Namespace(member)}");
-                    return SetNamespace((int)file.DangerousGetHandle(), 0) == 0 ? open() : throw new Win32Exception();
-                },
-                CancellationToken.None,
-                TaskCreationOptions.LongRunning,
-                TaskScheduler.Default
-            )
-            .ContinueWith(opened => opened.GetAwaiter().GetResult(), TaskScheduler.Default);
-
-    [DllImport("libc", EntryPoint = "setns", SetLastError = true)]
-    private static extern int SetNamespace(int handle, int type);
 }

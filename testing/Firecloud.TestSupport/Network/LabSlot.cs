@@ -1,8 +1,10 @@
 // Each test run reserves a slot, which is a set of network namespaces, interface names and addresses. The reservation is a file
 // lock, which the operating system releases when the process exits.
 // A process that acquires a slot first removes anything that the slot's previous user left behind.
+using System.ComponentModel;
 using System.Diagnostics;
 using System.Globalization;
+using System.Runtime.InteropServices;
 using System.Text;
 using Firecloud.TestSupport.Processes;
 
@@ -119,11 +121,32 @@ internal sealed class LabSlot : IAsyncDisposable
     public ProcessStartInfo InNamespace(int member, string program, params string[] arguments) =>
         Command.Program("ip", ["netns", "exec", Namespace(member), program, .. arguments]);
 
+    /// <summary>
+    /// Runs a function on a temporary thread inside a member's network namespace. Any socket or device that it opens stays in
+    /// that namespace. The caller resumes on the thread pool, outside the namespace.
+    /// </summary>
+    public Task<T> InNamespaceAsync<T>(int member, Func<T> open) =>
+        Task
+            .Factory.StartNew(
+                () =>
+                {
+                    using var file = File.OpenHandle($"/var/run/netns/{Namespace(member)}");
+                    return SetNamespace((int)file.DangerousGetHandle(), 0) == 0 ? open() : throw new Win32Exception();
+                },
+                CancellationToken.None,
+                TaskCreationOptions.LongRunning,
+                TaskScheduler.Default
+            )
+            .ContinueWith(opened => opened.GetAwaiter().GetResult(), TaskScheduler.Default);
+
     public async ValueTask DisposeAsync()
     {
         await CleanAsync();
         Release();
     }
+
+    [DllImport("libc", EntryPoint = "setns", SetLastError = true)]
+    private static extern int SetNamespace(int handle, int type);
 
     private static string Text(int number) => number.ToString(CultureInfo.InvariantCulture);
 
