@@ -243,7 +243,9 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         if (_problems[_node.Self] == HealthProblem.Shutdown)
             return;
         var others = (_reachability.Reachable & _bootstrap.VotingMembers).Without(_node.Self);
-        var sample = _healthSampler.Take() with { IsCongested = !(_node.CongestedMembers & others).IsEmpty };
+        // Shard moves and backups fill the same uplink through their sessions with other cells and with clients.
+        var sendDelayMs = FrameFastPath.For(Context.System).LongestSendDelayMs;
+        var sample = _healthSampler.Take() with { SendDelayMs = sendDelayMs };
         _health.Update(sample, others, _node.Configuration.Votes, NowMs);
         _node.Counters.HealthDescription = _health.Description ?? _node.Counters.HealthDescription;
         if (_health.Problem == _problems[_node.Self])

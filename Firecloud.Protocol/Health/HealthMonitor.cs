@@ -29,8 +29,8 @@ internal readonly record struct HealthSample
     /// <summary>Gets a value indicating whether the process used about one core or more.</summary>
     public bool IsBusy { get; init; }
 
-    /// <summary>Gets a value indicating whether the node's send queues are long enough to delay heartbeats.</summary>
-    public bool IsCongested { get; init; }
+    /// <summary>Gets the longest time by which the node's own traffic delays a message to a member, in milliseconds.</summary>
+    public long SendDelayMs { get; init; }
 
     public bool IsDiskStalled { get; init; }
 
@@ -61,6 +61,7 @@ internal sealed class HealthMonitor(HealthLimits limits)
     private readonly RecentMedian _pause = new();
     private readonly RecentMedian _roundTrip = new();
     private readonly RecentMedian _busy = new();
+    private readonly RecentMedian _sendDelay = new();
     private readonly (MemberDelays Delays, long RoundTripMs)[] _peers = new (MemberDelays, long)[Votes.MaxMembers];
     private long? _worseSinceMs;
     private long _lastSymptomMs;
@@ -95,9 +96,11 @@ internal sealed class HealthMonitor(HealthLimits limits)
         _pause.Add(sample.PauseMs);
         _busy.Add(sample.IsBusy ? 1 : 0);
         var nearestMs = others.IsEmpty ? 0 : others.Min(member => _peers[member].RoundTripMs);
-        // Ignore increases in the round-trip time while this node's send queues are congested. Demoting the node would not help,
-        // because the same traffic would congest the next shard owner.
-        _roundTrip.Add(sample.IsCongested ? Math.Min(nearestMs, _roundTrip.Value) : nearestMs);
+        // Ignore an increase in the round-trip time if this node's own traffic explains most of it. Demoting the node would not
+        // help, because the same traffic would fill the link of the next shard owner.
+        _sendDelay.Add(sample.SendDelayMs);
+        var isOwnDelay = 2L * _sendDelay.Max > nearestMs;
+        _roundTrip.Add(isOwnDelay ? Math.Min(nearestMs, _roundTrip.Value) : nearestMs);
         _hasSlowRoundTrip = IsMuchLonger(nearestMs, _roundTrip.Value);
 
         var (symptom, description) = FindSymptom(sample, others, votes);
@@ -186,6 +189,8 @@ internal sealed class HealthMonitor(HealthLimits limits)
         private int _next;
 
         public int Value { get; private set; }
+
+        public int Max => _samples.Max();
 
         public void Add(long sample)
         {

@@ -104,11 +104,11 @@ public sealed class FrameFastPathTests
         await a.PingBothDirections(b);
         var recorder = new FrameRef(FrameFastPath.For(a.System), new RecordingActorRef(b.System, "recorder"));
         await a.SetFault(b, LinkFault.Partition);
-        Assert.False(recorder.IsCongested);
+        Assert.False(recorder.IsSendingLargeFrame);
 
         recorder.Tell(new Frame(new byte[LargeBytes]) { MayBeOvertaken = mayBeOvertaken }, ActorRefs.NoSender);
         recorder.Tell(new Frame(new byte[1]), ActorRefs.NoSender);
-        Assert.Equal((true, isOvertaken), (recorder.IsCongested, recorder.IsSendingLargeFrame));
+        Assert.Equal(isOvertaken, recorder.IsSendingLargeFrame);
         await a.SetFault(b, null);
 
         await Polling.UntilAsync(() => b.Received.Count == 2, "the frames");

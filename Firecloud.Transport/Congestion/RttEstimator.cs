@@ -23,6 +23,9 @@ internal sealed class RttEstimator
     /// <summary>Gets the mean deviation of the RTT in microseconds.</summary>
     public long VariationUs { get; private set; }
 
+    /// <summary>Gets the RTT that few samples exceed, in microseconds (RFC 9002, section 6.2.1).</summary>
+    public long UpperBoundUs => SmoothedUs + Math.Max(4 * VariationUs, GranularityUs);
+
     /// <summary>Updates the estimates with an RTT sample.</summary>
     /// <param name="sampleUs">The time from sending a packet to receiving its acknowledgement, in microseconds.</param>
     /// <param name="ackDelayUs">The acknowledgement delay that the peer reported, in microseconds.</param>

@@ -74,7 +74,7 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
                 PauseAfterError();
             else
             {
-                ProcessSafely(buffer.AsSpan(0, length), from);
+                ProcessSafely(buffer.AsSpan(0, length), from, waitUs: 0);
                 _inlineQueue.Run();
             }
         }
@@ -91,8 +91,9 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
                 PauseAfterError();
             _isProcessing = true;
             var isBatchOwner = node.Network.Sender.BeginBatch();
+            var now = TimeProvider.System.GetUtcNow();
             for (var i = 0; i < count && !socket.IsClosed; i++)
-                ProcessSafely(batch.GetDatagram(i, from), from);
+                ProcessSafely(batch.GetDatagram(i, from), from, batch.TakeWaitUs(i, now));
             _isProcessing = false;
             // Flush relayed datagrams now, so that they do not wait for the local actors.
             node.Network.Sender.EndBatch(isOutermost: false);
@@ -110,11 +111,11 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
 #pragma warning restore RS0030
     }
 
-    private void ProcessSafely(Span<byte> datagram, SocketAddress from)
+    private void ProcessSafely(Span<byte> datagram, SocketAddress from, long waitUs)
     {
         try
         {
-            OnDatagram(datagram, from);
+            OnDatagram(datagram, from, waitUs);
         }
         catch (Exception e)
         {
@@ -122,7 +123,7 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
         }
     }
 
-    private void OnDatagram(Span<byte> datagram, SocketAddress from)
+    private void OnDatagram(Span<byte> datagram, SocketAddress from, long waitUs)
     {
         _datagrams++; // No atomic increment is needed because only the receive thread writes this counter.
         _bytes += datagram.Length;
@@ -144,17 +145,17 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
         else if (header.Kind != DatagramKind.Data)
             _handshakeListener.OnDatagram(header, datagram, from, via);
         else if (node.Links.FindByToken(header.Token) is { } link)
-            OnData(link, header, datagram, from, via);
+            OnData(link, header, datagram, from, via, waitUs);
         else
             _handshakeListener.RejectUnknownSession(header, datagram.Length, from, via);
     }
 
-    private void OnData(PeerLink link, in DatagramHeader header, Span<byte> datagram, SocketAddress from, int via)
+    private void OnData(PeerLink link, in DatagramHeader header, Span<byte> datagram, SocketAddress from, int via, long waitUs)
     {
         try
         {
             var key = PeerKey.From(from);
-            var error = link.OnData(header, datagram, MonotonicClock.NowUs, key, via, out var hasDataToSend);
+            var error = link.OnData(header, datagram, MonotonicClock.NowUs, waitUs, key, via, out var hasDataToSend);
             if (hasDataToSend)
                 link.SendPending(); // The send is deferred to the end of this receive loop iteration.
             if (error != DatagramError.None)

@@ -137,6 +137,7 @@ internal sealed class PeerLink
     /// <param name="header">The parsed header of the datagram.</param>
     /// <param name="datagram">The encrypted datagram, which is decrypted in place.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="waitUs">The time for which the datagram has waited in the socket, in microseconds.</param>
     /// <param name="from">The address of the original sender (not of a relay).</param>
     /// <param name="via">The ID of the member that relayed the datagram, or -1 if the datagram arrived directly.</param>
     /// <param name="hasDataToSend">
@@ -147,6 +148,7 @@ internal sealed class PeerLink
         in DatagramHeader header,
         Span<byte> datagram,
         long nowUs,
+        long waitUs,
         PeerKey from,
         int via,
         out bool hasDataToSend
@@ -159,7 +161,7 @@ internal sealed class PeerLink
             if (payload.IsEmpty || _sessions.Current is not { } session)
                 return error;
             var duplicatesBefore = session.Counters.Duplicates;
-            var isValid = session.Receive(header.Number, payload, nowUs);
+            var isValid = session.Receive(header.Number, payload, nowUs, waitUs);
             if (session.Counters.Duplicates == duplicatesBefore)
                 RecordArrivalPath(nowUs, from, via);
             if (_node.Peers.IsIdle || session.KeepaliveGroupSize > 0)

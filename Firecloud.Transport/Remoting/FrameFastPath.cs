@@ -98,6 +98,9 @@ internal sealed class FrameFastPath
     /// <summary>Gets whether any frames for an open association are still queued inside Akka.Remote.</summary>
     internal bool HasBacklog => _handles.Values.Any(handle => !handle.Backlog.IsEmpty);
 
+    /// <summary>Gets the longest <see cref="UdpAssociationHandle.SendDelayUs"/>, in milliseconds.</summary>
+    internal long LongestSendDelayMs => _handles.Select(entry => entry.Value.SendDelayUs).DefaultIfEmpty().Max() / 1000;
+
     /// <summary>Gets whether frames bypass Akka.Remote.</summary>
     /// <remarks>
     /// The first read of this property runs the fast path's self-check. The check cannot run earlier, because Akka's decoder

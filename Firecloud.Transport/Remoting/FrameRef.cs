@@ -11,8 +11,8 @@ namespace Firecloud.Transport.Remoting;
 /// <param name="client">The value of <see cref="Client"/>.</param>
 internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor, ClientRoute? client = null) : ActorRefBase
 {
-    // The queue size at which a link counts as congested. Sending this much to each of three peers takes 250 ms at 100 Mbit/s.
-    private const int CongestedBytes = 1 << 20;
+    // The send delay from which a link counts as congested.
+    private const long CongestedDelayUs = 100_000;
 
     private readonly byte[] _path = GetRecipientPath(actor);
     private readonly bool _isEnabled = fastPath.IsEnabled;
@@ -27,8 +27,11 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor, ClientRo
     /// <summary>Gets the only route for frames if the actor is the sender of a client's frame, and otherwise null.</summary>
     public ClientRoute? Client => client;
 
-    /// <summary>Gets whether the send queue to the actor's node is so long that the node's responses may be late.</summary>
-    public bool IsCongested => fastPath.FindHandle(actor.Path.Address) is { QueuedBytes: >= CongestedBytes };
+    /// <summary>Gets whether so much data is on its way to the actor's node that the node's responses may be late.</summary>
+    public bool IsCongested => fastPath.FindHandle(actor.Path.Address) is { SendDelayUs: >= CongestedDelayUs };
+
+    /// <summary>Gets how long a small frame for the actor waits for earlier frames, in milliseconds.</summary>
+    public long ForegroundDelayMs => (fastPath.FindHandle(actor.Path.Address)?.ForegroundDelayUs ?? 0) / 1000;
 
     /// <summary>Gets whether a frame for the actor's node is being sent in fragments.</summary>
     public bool IsSendingLargeFrame => fastPath.FindHandle(actor.Path.Address) is { HasBackground: true };

@@ -135,8 +135,11 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     public bool HasCapacity(long maxBacklogBytes) =>
         _isClosed || (!_isAkkaBackpressured && _association.Sender.HasCapacity && Backlog.Bytes <= maxBacklogBytes);
 
-    /// <inheritdoc cref="StreamSender.QueuedBytes"/>
-    public long QueuedBytes => _association.Sender.QueuedBytes;
+    /// <summary>Gets the result of <see cref="Session.EstimateSendDelayUs"/> for this association.</summary>
+    public long SendDelayUs => _association.Session.EstimateSendDelayUs(_association.Sender.QueuedBytes);
+
+    /// <summary>Gets <see cref="SendDelayUs"/> without the large frames that later frames overtake.</summary>
+    public long ForegroundDelayUs => _association.Session.EstimateSendDelayUs(_association.Sender.ForegroundBytes);
 
     /// <inheritdoc cref="StreamSender.HasBackground"/>
     public bool HasBackground => _association.Sender.HasBackground;

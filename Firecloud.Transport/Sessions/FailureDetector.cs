@@ -5,7 +5,9 @@
 //
 // A peer that is late with an acknowledgement becomes suspected sooner. Suspicion is a hint, and safety does not depend on it.
 // The suspicion timeout adapts to recent response times, so that a busy peer is not mistaken for a failed peer.
-// Both timeouts are stretched while this process or the peer is starved of CPU time.
+// Both timeouts are stretched while this process or the peer is starved of CPU time, and both follow the delay of a long queue.
+using Firecloud.Transport.Congestion;
+
 namespace Firecloud.Transport.Sessions;
 
 /// <summary>Decides whether a peer is suspected or unreachable, based on the time since the last round trip.</summary>
@@ -13,8 +15,9 @@ namespace Firecloud.Transport.Sessions;
 /// <param name="owner">
 /// The link that owns the session. The link reports other signs of life and is notified when a suspicion starts or ends.
 /// </param>
+/// <param name="rtt">The round-trip time of the path.</param>
 /// <param name="nowUs">The current time in microseconds.</param>
-internal sealed class FailureDetector(SessionSettings settings, ISessionOwner owner, long nowUs)
+internal sealed class FailureDetector(SessionSettings settings, ISessionOwner owner, RttEstimator rtt, long nowUs)
 {
     /// <summary>
     /// The number of unacknowledged probe packets after which a peer may be suspected. The second probe is sent over all paths,
@@ -104,7 +107,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
 
     private long SilentSinceUs => IsOnDemand ? Math.Max(LastRoundTripUs, _awaitingAckSinceUs) : LastRoundTripUs;
 
-    private long UnreachableAfterUs => _multiplier * settings.UnreachableAfterUs;
+    private long UnreachableAfterUs => Math.Max(_multiplier * settings.UnreachableAfterUs, 2 * rtt.UpperBoundUs);
 
     private long SuspectAfterUs => Math.Max(_suspicionTimeoutUs, _multiplier * settings.SuspectAfterUs);
 

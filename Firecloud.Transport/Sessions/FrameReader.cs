@@ -35,9 +35,10 @@ internal sealed class FrameReader(
 
     /// <summary>Processes all frames of a packet.</summary>
     /// <param name="payload">The decrypted payload of the packet.</param>
+    /// <param name="arrivedUs">The time at which the packet reached this machine, in microseconds.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <param name="isAckEliciting">True if the packet contains an ack-eliciting frame.</param>
-    public FrameResult Read(ReadOnlySpan<byte> payload, long nowUs, out bool isAckEliciting)
+    public FrameResult Read(ReadOnlySpan<byte> payload, long arrivedUs, long nowUs, out bool isAckEliciting)
     {
         isAckEliciting = false;
         while (!payload.IsEmpty)
@@ -45,14 +46,14 @@ internal sealed class FrameReader(
             var type = (FrameType)payload[0];
             payload = payload[1..];
             isAckEliciting |= type is not (FrameType.Ack or FrameType.Padding);
-            var result = ReadFrame(type, ref payload, nowUs);
+            var result = ReadFrame(type, ref payload, arrivedUs, nowUs);
             if (result != FrameResult.Ok)
                 return result;
         }
         return FrameResult.Ok;
     }
 
-    private FrameResult ReadFrame(FrameType type, ref ReadOnlySpan<byte> source, long nowUs)
+    private FrameResult ReadFrame(FrameType type, ref ReadOnlySpan<byte> source, long arrivedUs, long nowUs)
     {
         switch (type)
         {
@@ -61,7 +62,7 @@ internal sealed class FrameReader(
                     return FrameResult.Malformed;
                 if (_ack.Largest >= envelope.NextNumber)
                     return FrameResult.Violation; // The peer acknowledged a packet that was never sent.
-                if (sent.OnAck(_ack, nowUs))
+                if (sent.OnAck(_ack, arrivedUs, nowUs))
                     liveness.OnRoundTrip(hasUnackedPackets: sent.BytesInFlight > 0, nowUs);
                 return FrameResult.Ok;
             case FrameType.Padding:

@@ -23,6 +23,14 @@ internal sealed class SentPacket
     public List<FrameRecord> Frames { get; } = [];
 
     /// <summary>
+    /// Gets the bytes that count as in flight. A path MTU probe is likely to be lost, and must not block a small window.
+    /// </summary>
+    public int WindowBytes => IsMtuProbe ? 0 : Bytes;
+
+    /// <summary>Gets or sets whether the session's earlier packets cannot explain a long round trip of this packet.</summary>
+    public bool MeasuresBaseRtt { get; set; }
+
+    /// <summary>
     /// Gets or sets whether the packet is a path MTU probe, which only tests whether the path supports its size.
     /// </summary>
     public bool IsMtuProbe { get; set; }
@@ -75,8 +83,10 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     /// <summary>
     /// Gets the probe timeout (PTO) in microseconds, which doubles with each probe. Unlike in RFC 9002, section 6.2.1, sending
     /// another packet does not restart the timer. Otherwise, a steady stream of lost packets would postpone the probe forever.
+    /// The maximum limits only the doubling, because a timeout below the RTT would retransmit packets that wait in a queue.
     /// </summary>
-    public long ProbeTimeoutUs => Math.Min(maxProbeUs, FirstProbeTimeoutUs << Math.Min(ProbeCount, 16));
+    public long ProbeTimeoutUs =>
+        Math.Max(FirstProbeTimeoutUs, Math.Min(maxProbeUs, FirstProbeTimeoutUs << Math.Min(ProbeCount, 16)));
 
     /// <summary>
     /// Gets the time at which the loss detection timer must fire, in microseconds, or long.MaxValue if no packet is in flight.
@@ -84,12 +94,7 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     public long DeadlineUs => PacketsInFlight == 0 ? long.MaxValue : Math.Min(LossTimeUs, _waitingSinceUs + ProbeTimeoutUs);
 
     private long FirstProbeTimeoutUs =>
-        Math.Max(
-            minProbeUs,
-            rtt.HasSample
-                ? rtt.SmoothedUs + Math.Max(4 * rtt.VariationUs, RttEstimator.GranularityUs) + maxAckDelayUs
-                : initialProbeUs
-        );
+        Math.Max(minProbeUs, rtt.HasSample ? rtt.UpperBoundUs + maxAckDelayUs : Math.Min(initialProbeUs, maxProbeUs));
 
     /// <summary>
     /// Returns the number of consecutive probe packets whose acknowledgement is overdue. A probe may travel through two relays,
@@ -104,7 +109,7 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         _sent.Add(packet);
         if (PacketsInFlight == 0)
             _waitingSinceUs = packet.SentAtUs;
-        BytesInFlight += packet.Bytes;
+        BytesInFlight += packet.WindowBytes;
         PacketsInFlight++;
     }
 
@@ -214,7 +219,7 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     private void Resolve(SentPacket packet, List<SentPacket> destination)
     {
         packet.IsResolved = true;
-        BytesInFlight -= packet.Bytes;
+        BytesInFlight -= packet.WindowBytes;
         PacketsInFlight--;
         Invariant.That(BytesInFlight >= 0 && PacketsInFlight >= 0);
         destination.Add(packet);

@@ -27,6 +27,9 @@ internal sealed class PacketBuilder(
     /// <summary>The minimum free space, in bytes, that a packet must have for a STREAM frame to be added.</summary>
     private const int MinStreamSpaceBytes = FrameWriter.StreamOverhead + 16;
 
+    /// <summary>The number of bytes in flight from which the last packet of a burst is no longer sent twice.</summary>
+    private const int MaxDuplicatingFlightBytes = 16 << 10;
+
     private bool _isDuplicating;
     private int _roundRobinIndex;
 
@@ -109,7 +112,8 @@ internal sealed class PacketBuilder(
         {
             WriteControl(ref writer, frame, packet);
         }
-        WriteStreams(ref writer, packet);
+        if (sent.ProbesLeft > 0 ? sent.ProbesCarryData : failureDetector.Reachable)
+            WriteStreams(ref writer, packet);
         sent.UseProbe();
         if (writer.Length == startLength)
         {
@@ -127,7 +131,7 @@ internal sealed class PacketBuilder(
     {
         if (HasData)
             return;
-        var isWorthwhile = path.HasRandomLoss && failureDetector.Reachable && sent.BytesInFlight < CongestionWindow.MinBytes;
+        var isWorthwhile = path.HasRandomLoss && failureDetector.Reachable && sent.BytesInFlight < MaxDuplicatingFlightBytes;
         _isDuplicating = !_isDuplicating && packet.Frames.Count > 0 && isWorthwhile;
         if (_isDuplicating)
             sent.Duplicate(packet);

@@ -4,27 +4,35 @@ using Firecloud.Transport.Congestion;
 namespace Firecloud.Transport.Sessions;
 
 /// <summary>Holds the measurements of the path to a peer: round-trip time, congestion window, path MTU and loss rate.</summary>
-/// <param name="window">The congestion window of the path.</param>
-/// <param name="mtu">The path MTU discovery state.</param>
-internal sealed class PathState(CongestionWindow window, PathMtu mtu)
+internal sealed class PathState
 {
     /// <summary>The minimum loss rate, in percent, at which the session compensates for random packet loss.</summary>
     private const double MinRandomLossPercent = 1;
 
     private readonly LossRate _losses = new();
+    private readonly LossClassifier _classifier;
+
+    public PathState(SessionSettings settings)
+    {
+        Mtu = new PathMtu(settings.MaxDatagramBytes);
+        Congestion = new Cubic(Rtt, Queue, Mtu, settings.SendWindowBytes);
+        _classifier = new LossClassifier(Queue);
+    }
 
     public RttEstimator Rtt { get; } = new();
 
-    public CongestionWindow Window { get; } = window;
+    public QueueingDelay Queue { get; } = new();
 
-    public PathMtu Mtu { get; } = mtu;
+    public ICongestionController Congestion { get; }
+
+    public PathMtu Mtu { get; }
 
     /// <summary>
     /// Gets whether the path loses packets at random rather than through congestion. The loss is considered random if the RTT
     /// stays low, because an overflowing buffer increases the RTT.
     /// </summary>
     public bool HasRandomLoss =>
-        _losses.Percent is >= MinRandomLossPercent and <= CongestionWindow.LossPercent
+        _losses.Percent is >= MinRandomLossPercent and <= LossClassifier.MaxRandomPercent
         && Rtt.SmoothedUs <= (2 * Rtt.MinUs) + RttEstimator.GranularityUs;
 
     /// <summary>Records an acknowledged packet.</summary>
@@ -33,7 +41,8 @@ internal sealed class PathState(CongestionWindow window, PathMtu mtu)
     /// <param name="nowUs">The current time in microseconds.</param>
     public void OnAcked(SentPacket packet, long bytesInFlight, long nowUs)
     {
-        Window.OnAcked(packet.Bytes, packet.SentAtUs, bytesInFlight, nowUs);
+        Congestion.OnAcked(packet.Bytes, packet.SentAtUs, bytesInFlight, nowUs);
+        _classifier.OnAcked();
         _losses.OnAcked();
         Mtu.OnAcked(packet.Bytes, packet.IsMtuProbe, nowUs);
     }
@@ -47,13 +56,21 @@ internal sealed class PathState(CongestionWindow window, PathMtu mtu)
         if (packet.IsMtuProbe)
             return;
         _losses.OnLost();
-        Window.OnLost(packet.SentAtUs);
+        if (_classifier.OnLost())
+            Congestion.OnCongestion(packet.SentAtUs, nowUs);
     }
 
     /// <summary>Corrects the loss statistics for packets that were declared lost but were acknowledged later.</summary>
     public void OnSpuriousLoss(int packets)
     {
-        Window.OnSpuriousLoss(packets);
+        _classifier.OnSpuriousLoss(packets);
         _losses.OnSpuriousLoss(packets);
+    }
+
+    /// <summary>Measures the path MTU and the minimum RTT again, because the packets may now take another route.</summary>
+    public void OnPathChanged()
+    {
+        Mtu.OnPathChanged();
+        Queue.OnPathChanged();
     }
 }

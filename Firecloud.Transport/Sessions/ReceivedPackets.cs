@@ -29,20 +29,20 @@ internal sealed class ReceivedPackets(long ackDelayUs)
 
     /// <summary>Records a received packet.</summary>
     /// <param name="number">The packet number.</param>
-    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="arrivedUs">The time at which the packet reached this machine, in microseconds.</param>
     /// <param name="inOrder">True if the packet number directly follows the largest number received so far.</param>
     /// <returns>False if the packet is a duplicate.</returns>
-    public bool Add(long number, long nowUs, out bool inOrder)
+    public bool Add(long number, long arrivedUs, out bool inOrder)
     {
         inOrder = number == _numbers.Largest + 1;
         if (!_numbers.Add(number))
         {
             // A duplicate suggests that the previous acknowledgement was lost, so schedule a delayed acknowledgement.
-            ScheduleAck(nowUs, immediately: false);
+            ScheduleAck(arrivedUs, immediately: false);
             return false;
         }
         if (number == _numbers.Largest)
-            _largestAtUs = nowUs;
+            _largestAtUs = arrivedUs;
         return true;
     }
 

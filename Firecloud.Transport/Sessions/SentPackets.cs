@@ -27,6 +27,9 @@ internal sealed class SentPackets(
     /// </summary>
     private const int MaxUnreachableProbes = 8;
 
+    /// <summary>The number of bytes in flight that is too small to fill a queue, and cheap to send twice.</summary>
+    private const int SmallFlightBytes = 4_096;
+
     private readonly List<SentPacket> _acked = [];
     private readonly List<SentPacket> _lost = [];
     private FallbackPath _fallbackPath = new();
@@ -37,9 +40,13 @@ internal sealed class SentPackets(
     /// </summary>
     public int ProbesLeft { get; private set; }
 
+    /// <summary>Gets whether the current probe packets may carry stream data.</summary>
+    public bool ProbesCarryData { get; private set; }
+
     public long BytesInFlight => loss.BytesInFlight;
 
-    public bool IsWindowFull => loss.BytesInFlight >= path.Window.Bytes;
+    /// <summary>Gets whether less than half of another full packet would fit into the congestion window.</summary>
+    public bool IsWindowFull => loss.BytesInFlight + (path.Mtu.Size / 2) > path.Congestion.WindowBytes;
 
     public long LargestAcked => loss.LargestAcked;
 
@@ -67,7 +74,11 @@ internal sealed class SentPackets(
     /// <summary>Records that an ack-eliciting packet was sent.</summary>
     public void OnSent(SentPacket packet)
     {
+        // The session's own packets lengthen a queue gradually, while acknowledgements keep arriving. A delay that causes a probe
+        // timeout, or that affects a packet with few predecessors, has another cause.
+        packet.MeasuresBaseRtt = loss.ProbeCount > 0 || loss.BytesInFlight < SmallFlightBytes;
         loss.OnSent(packet);
+        path.Congestion.OnSent(loss.BytesInFlight, packet.SentAtUs);
         if (packet.IsMtuProbe)
             path.Mtu.OnProbeSent(packet.Bytes);
     }
@@ -77,16 +88,18 @@ internal sealed class SentPackets(
 
     /// <summary>Processes an ACK frame.</summary>
     /// <param name="ack">The ACK frame, which must only contain packet numbers that were sent.</param>
+    /// <param name="arrivedUs">The time at which the frame reached this machine, in microseconds.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>
     /// True if the frame acknowledges at least one packet for the first time, which counts as a completed round trip.
     /// </returns>
-    public bool OnAck(AckFrame ack, long nowUs)
+    public bool OnAck(AckFrame ack, long arrivedUs, long nowUs)
     {
         var inFlight = loss.BytesInFlight;
         // A late acknowledgement of a packet that was declared lost also proves that the peer is alive.
         var madeProgress = ack.Largest > loss.LargestAcked;
         var spurious = loss.OnAck(ack, nowUs, _acked, _lost);
+        MeasureQueue(ack, arrivedUs);
         path.OnSpuriousLoss(spurious);
         counters.SpuriousLosses += spurious;
         _fallbackPath.OnAck(_acked, _lost, nowUs);
@@ -125,10 +138,10 @@ internal sealed class SentPackets(
     /// </summary>
     public void OnPeerUnreachable(long nowUs)
     {
-        path.Mtu.OnPathChanged();
+        path.OnPathChanged();
         loss.AbandonOldest(0, _lost);
         ProcessLost(nowUs);
-        path.Window.OnPersistentCongestion();
+        path.Congestion.Reset();
     }
 
     /// <summary>Queues the frames of a packet to be sent a second time without waiting for loss detection.</summary>
@@ -137,6 +150,17 @@ internal sealed class SentPackets(
         packet.IsRequeued = true;
         counters.DuplicatedTailPackets++;
         Requeue(packet);
+    }
+
+    // The sample excludes the time spent in both endpoints, so that a busy processor is not mistaken for a full link.
+    private void MeasureQueue(AckFrame ack, long arrivedUs)
+    {
+        foreach (var packet in _acked)
+        {
+            var rttUs = arrivedUs - packet.SentAtUs - ack.DelayUs;
+            if (packet.Number == ack.Largest && rttUs > 0)
+                path.Queue.OnSample(rttUs, packet.MeasuresBaseRtt);
+        }
     }
 
     private void OnProbeTimeout(bool reachable, long nowUs)
@@ -153,7 +177,12 @@ internal sealed class SentPackets(
             associations.ControlFrames.Clear();
             return;
         }
-        loss.OnProbeTimeout(nowUs, _lost, 2);
+        // A large flight may merely wait in a queue, which copies over several paths would lengthen. The acknowledgement of an
+        // empty probe shows what was really lost. However, probes carry all data while only their paths are known to work.
+        var needsAllPaths = _fallbackPath.GetSelection(nowUs) == PathSelection.All;
+        var isCheap = loss.BytesInFlight < SmallFlightBytes && !IsWindowFull;
+        ProbesCarryData = reachable && (isCheap || needsAllPaths);
+        loss.OnProbeTimeout(nowUs, _lost, ProbesCarryData ? 2 : 0);
         foreach (var packet in _lost)
         {
             packet.IsRequeued = true;

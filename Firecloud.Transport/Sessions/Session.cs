@@ -68,10 +68,7 @@ internal sealed class Session
         PeerWindowBytes = peerWindowBytes;
         _envelope = new PacketEnvelope(token, seal, Counters);
         _associations = new AssociationTable(this, settings, opensEven, owner, nowUs);
-        _path = new PathState(
-            new CongestionWindow(settings.InitialWindowBytes, settings.SendWindowBytes),
-            new PathMtu(settings.MaxDatagramBytes)
-        );
+        _path = new PathState(settings);
         var loss = new LossDetection(
             _path.Rtt,
             SessionSettings.AckDelayUs,
@@ -81,7 +78,7 @@ internal sealed class Session
         );
         _received = new ReceivedPackets(SessionSettings.AckDelayUs);
         _sent = new SentPackets(loss, _path, _associations, owner, Counters);
-        _failureDetector = new FailureDetector(settings, owner, nowUs);
+        _failureDetector = new FailureDetector(settings, owner, _path.Rtt, nowUs);
         _keepalive = new Keepalive(settings.KeepaliveUs, nowUs);
         // Each confirmed link probe (a heartbeat between members) postpones the next keep-alive. The two intervals are similar,
         // so a keep-alive would often be sent just before the next probe. An extra delay avoids that. The delay is capped so that
@@ -148,7 +145,7 @@ internal sealed class Session
 
     public long BytesInFlight => _sent.BytesInFlight;
 
-    public long CongestionWindowBytes => _path.Window.Bytes;
+    public long CongestionWindowBytes => _path.Congestion.WindowBytes;
 
     /// <summary>Gets the current maximum datagram size in bytes.</summary>
     public int DatagramSize => _path.Mtu.Size;
@@ -181,18 +178,22 @@ internal sealed class Session
     /// <param name="number">The packet number.</param>
     /// <param name="payload">The payload that contains the frames.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="waitUs">
+    /// The time for which the packet has waited for the receive thread, in microseconds. It does not count as queueing delay.
+    /// </param>
     /// <returns>False if the peer violated the protocol limits, in which case the caller must end the session.</returns>
-    public bool Receive(long number, ReadOnlySpan<byte> payload, long nowUs)
+    public bool Receive(long number, ReadOnlySpan<byte> payload, long nowUs, long waitUs = 0)
     {
         Counters.PacketsIn++;
         Counters.BytesIn += payload.Length + _envelope.Overhead;
-        if (!_received.Add(number, nowUs, out var inOrder))
+        var arrivedUs = nowUs - waitUs;
+        if (!_received.Add(number, arrivedUs, out var inOrder))
         {
             Counters.Duplicates++;
             return true;
         }
         _failureDetector.OnReceiving(nowUs);
-        var result = _reader.Read(payload, nowUs, out var isAckEliciting);
+        var result = _reader.Read(payload, arrivedUs, nowUs, out var isAckEliciting);
         if (result == FrameResult.Ok)
         {
             if (isAckEliciting)
@@ -323,10 +324,24 @@ internal sealed class Session
         _failureDetector.AllowForLateness(pauseUs, multiplier, nowUs);
 
     /// <summary>
-    /// Reduces the datagram size to 1,200 bytes after a route change, until a probe confirms the new path MTU. The caller must
-    /// call <see cref="Build"/> afterwards.
+    /// Measures the path again after a route change. Datagrams are limited to 1,200 bytes until a probe confirms the new path
+    /// MTU. The caller must call <see cref="Build"/> afterwards.
     /// </summary>
-    public void OnPathChanged() => _path.Mtu.OnPathChanged();
+    public void OnPathChanged() => _path.OnPathChanged();
+
+    /// <summary>
+    /// Estimates how long the session's own traffic delays a new message, in the send queue and in the network. Any thread may
+    /// call this method, because the result is only a hint.
+    /// </summary>
+    /// <param name="queuedBytes">The number of bytes that are queued or unacknowledged.</param>
+    /// <returns>The delay in microseconds, or 0 if the peer has stopped responding, which no queue explains.</returns>
+    public long EstimateSendDelayUs(long queuedBytes)
+    {
+        if (_sent.ProbeTimeouts > 1)
+            return 0;
+        var unsentBytes = Math.Max(0, queuedBytes - BytesInFlight);
+        return _path.Queue.OwnUs + (unsentBytes * Rtt.SmoothedUs / CongestionWindowBytes);
+    }
 
     private void OnPeerUnreachable(long nowUs)
     {

@@ -24,7 +24,6 @@ internal sealed record SessionSettings
     /// less disables the discovery.
     /// </summary>
     public required int MaxDatagramBytes { get; init; }
-    public required long InitialWindowBytes { get; init; }
     public required long SendWindowBytes { get; init; }
     public required int ReceiveWindowBytes { get; init; }
     public required long QueueCapBytes { get; init; }

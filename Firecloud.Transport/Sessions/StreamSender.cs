@@ -64,6 +64,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     private readonly RangeSet _lost = new();
     private int _head;
     private long _queuedBytes;
+    private long _backgroundBytes; // The part of the queued bytes that later messages overtake.
     private long _nextOffset; // The offset of the first byte that has never been sent.
     private long _endOffset; // The end offset of the last message appended to the stream.
     private long _ackedOffset; // All bytes below this offset are acknowledged.
@@ -72,6 +73,9 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
 
     /// <summary>Gets the number of bytes that are queued or unacknowledged. This property is thread-safe.</summary>
     public long QueuedBytes => Interlocked.Read(ref _queuedBytes);
+
+    /// <summary>Gets the queued bytes that a new message would have to wait for. Any thread may read this hint.</summary>
+    public long ForegroundBytes => QueuedBytes - Interlocked.Read(ref _backgroundBytes);
 
     /// <summary>Gets whether less than half of the queue capacity is in use. This property is thread-safe.</summary>
     public bool HasCapacity => QueuedBytes < capacityBytes / 2;
@@ -112,9 +116,14 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
             return false;
         }
         if (isBackground)
+        {
+            Interlocked.Add(ref _backgroundBytes, message.Length);
             LazyInitializer.EnsureInitialized(ref _background, static () => new()).Enqueue(message);
+        }
         else
+        {
             _pending.Enqueue((message, isPooled));
+        }
         if (_abandoned)
             DropAll(); // Another thread abandoned the stream during this write, so discard the message.
         return true;
@@ -189,6 +198,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
         }
         while (_background is not null && _background.TryDequeue(out var message))
         {
+            Interlocked.Add(ref _backgroundBytes, -message.Length);
             Release(Cost(message));
             dropped++;
         }
@@ -263,6 +273,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
         {
             var slice = _backgroundRest[..Math.Min(_backgroundRest.Length, FragmentBytes)];
             _backgroundRest = slice.Length == _backgroundRest.Length ? default : _backgroundRest[slice.Length..];
+            Interlocked.Add(ref _backgroundBytes, -slice.Length);
             Append(new Message(_endOffset, slice, slice.Length, IsPooled: false, IsFragment: true));
         }
         else if (_background is not null && _background.TryDequeue(out _backgroundRest))

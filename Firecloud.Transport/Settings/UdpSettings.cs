@@ -251,7 +251,6 @@ internal sealed class UdpSettings
         return new SessionSettings
         {
             MaxDatagramBytes = advanced.ReadBytes("max-datagram", 1_200, DatagramHeader.MaxDatagramSize),
-            InitialWindowBytes = Math.Min(64 * 1024, sendWindowBytes),
             SendWindowBytes = sendWindowBytes,
             ReceiveWindowBytes = 2 << 20,
             // The limit is generous, because rejecting a message only moves it to Akka's unbounded buffer.

@@ -48,6 +48,9 @@ internal sealed class ReceiveBatch
     /// <summary>The buffer size per datagram in bytes, which fits any UDP datagram.</summary>
     private const int SlotBytes = 65_536;
 
+    // A longer or negative wait means that the wall clock has been set.
+    private const long MaxWaitUs = 1_000_000;
+
     private readonly DatagramTable _table;
 
     /// <param name="maxDatagrams">
@@ -58,12 +61,28 @@ internal sealed class ReceiveBatch
         MaxDatagrams = maxDatagrams;
         _table = new DatagramTable(maxDatagrams, maxDatagrams * SlotBytes);
         for (var i = 0; i < maxDatagrams; i++)
+        {
             _table.AssignBuffer(i, i * SlotBytes, SlotBytes);
+            _table.RequestArrivalTime(i);
+        }
     }
 
     public int MaxDatagrams { get; }
 
     public DatagramTable Table => _table;
+
+    /// <summary>
+    /// Returns how long a datagram has waited in the socket, in microseconds, or 0 if that is unknown. Call this method once for
+    /// each received datagram.
+    /// </summary>
+    /// <param name="index">The index of the datagram in the batch.</param>
+    /// <param name="now">The current time of the system's wall clock.</param>
+    public long TakeWaitUs(int index, DateTimeOffset now)
+    {
+        var waitUs = ((now - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond) - _table.GetArrivalTime(index);
+        _table.RequestArrivalTime(index);
+        return waitUs is > 0 and < MaxWaitUs ? waitUs : 0;
+    }
 
     /// <summary>Returns a datagram from the most recent receive call.</summary>
     /// <param name="index">The index of the datagram in the batch.</param>

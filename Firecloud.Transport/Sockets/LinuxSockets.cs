@@ -63,6 +63,7 @@ internal static class LinuxSockets
 internal sealed class DatagramTable
 {
     private const int AddressSize = 28; // The size of struct sockaddr_in6, which is larger than sockaddr_in.
+    private const int TimestampSize = 32;
 
     // The 64-byte layout of struct mmsghdr: a struct msghdr followed by the message length.
     [StructLayout(LayoutKind.Explicit, Size = 64)]
@@ -80,8 +81,25 @@ internal sealed class DatagramTable
         [FieldOffset(24)]
         public nint IoVectorCount;
 
+        [FieldOffset(32)]
+        public nint Control;
+
+        [FieldOffset(40)]
+        public nint ControlLength;
+
         [FieldOffset(56)]
         public uint Length;
+    }
+
+    // The layout of the control message SCM_TIMESTAMP: a struct cmsghdr followed by a struct timeval.
+    [StructLayout(LayoutKind.Explicit, Size = TimestampSize)]
+    private struct Timestamp
+    {
+        [FieldOffset(16)]
+        public long Seconds;
+
+        [FieldOffset(24)]
+        public long Microseconds;
     }
 
     // The layout of struct iovec.
@@ -97,6 +115,7 @@ internal sealed class DatagramTable
 
     private readonly Message[] _messages;
     private readonly IoVector[] _ioVectors;
+    private readonly Timestamp[] _timestamps;
     private readonly byte[] _addresses;
     private readonly byte[] _buffer;
 
@@ -106,6 +125,7 @@ internal sealed class DatagramTable
     {
         _messages = GC.AllocateArray<Message>(count, pinned: true);
         _ioVectors = GC.AllocateArray<IoVector>(count, pinned: true);
+        _timestamps = GC.AllocateArray<Timestamp>(count, pinned: true);
         _addresses = GC.AllocateArray<byte>(count * AddressSize, pinned: true);
         _buffer = GC.AllocateUninitializedArray<byte>(bytes, pinned: true);
         for (var i = 0; i < count; i++)
@@ -145,6 +165,19 @@ internal sealed class DatagramTable
         _addresses.AsSpan(index * AddressSize, from.Size).CopyTo(from.Buffer.Span);
         _messages[index].AddressLength = AddressSize;
     }
+
+    /// <summary>Makes room for the arrival time of the next datagram that is received at an index.</summary>
+    public void RequestArrivalTime(int index)
+    {
+        _messages[index].Control = Marshal.UnsafeAddrOfPinnedArrayElement(_timestamps, index);
+        _messages[index].ControlLength = TimestampSize;
+    }
+
+    /// <summary>Returns the time at which the kernel received a datagram, in Unix microseconds, or 0 if it is unknown.</summary>
+    public long GetArrivalTime(int index) =>
+        _messages[index].ControlLength == TimestampSize
+            ? (_timestamps[index].Seconds * 1_000_000) + _timestamps[index].Microseconds
+            : 0;
 
     /// <summary>Returns the length of a received datagram in bytes.</summary>
     public int GetLength(int index) => (int)_messages[index].Length;

@@ -12,6 +12,7 @@ internal sealed class UdpSocket : IDisposable
     private const int LevelSocket = 1; // SOL_SOCKET on Linux.
     private const int SendBufferForce = 32; // SO_SNDBUFFORCE can exceed net.core.wmem_max and requires CAP_NET_ADMIN.
     private const int ReceiveBufferForce = 33; // SO_RCVBUFFORCE can exceed net.core.rmem_max and requires CAP_NET_ADMIN.
+    private const int Timestamp = 29; // SO_TIMESTAMP reports the arrival time of each datagram.
 
     private const int LevelIp = 0; // IPPROTO_IP
     private const int MtuDiscover = 10; // IP_MTU_DISCOVER
@@ -47,6 +48,8 @@ internal sealed class UdpSocket : IDisposable
                 IgnoreResets();
             _socket.Bind(local);
             SupportsBatching = LinuxSockets.IsSupported(_socket.SafeHandle);
+            if (SupportsBatching)
+                TryEnableTimestamps();
         }
         catch
         {
@@ -240,6 +243,18 @@ internal sealed class UdpSocket : IDisposable
             // The process lacks CAP_NET_ADMIN, so fall back to the unprivileged socket option.
         }
         SetLargestAccepted(requestedBytes, bytes => _socket.SetSocketOption(SocketOptionLevel.Socket, option, bytes));
+    }
+
+    private void TryEnableTimestamps()
+    {
+        try
+        {
+            _socket.SetRawSocketOption(LevelSocket, Timestamp, BitConverter.GetBytes(1));
+        }
+        catch (SocketException)
+        {
+            // A sandbox forbids the option. The time in the socket then counts as queueing delay, as on other platforms.
+        }
     }
 
     private bool TryDisableFragmentation()

@@ -59,9 +59,9 @@ public sealed class HealthMonitorTests
     {
         Run(Healthy, 2000);
         _roundTripMs = 500;
-        Assert.Equal(HealthProblem.None, Run(Healthy with { IsCongested = true }, 10_000));
+        Assert.Equal(HealthProblem.None, Run(Healthy with { SendDelayMs = 400 }, 10_000));
         Assert.Equal(2, _monitor.Delays.RoundTripMs);
-        Assert.Equal(HealthProblem.SlowNetwork, Run(Healthy, 4000));
+        Assert.Equal(HealthProblem.SlowNetwork, Run(Healthy with { SendDelayMs = 100 }, 5000));
     }
 
     [Fact]

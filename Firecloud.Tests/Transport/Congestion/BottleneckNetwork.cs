@@ -6,18 +6,18 @@ using Xunit;
 namespace Firecloud.Tests.Transport.Congestion;
 
 /// <summary>
-/// Simulates, in virtual time, senders that saturate a shared bottleneck queue in front of one receiver. Loss and reordering
-/// apply to both directions. Acknowledgements bypass the queue.
+/// Simulates, in virtual time, senders that share a bottleneck link. Random loss and reordering apply to both directions.
+/// Acknowledgements bypass the bottleneck.
 /// </summary>
 internal sealed class BottleneckNetwork
 {
     private static readonly byte[] Message = new byte[16 * 1024];
 
     private readonly Random _random;
-    private readonly PriorityQueue<(Endpoint To, byte[] Bytes), long> _network = new();
+    private readonly PriorityQueue<Action, (long DueUs, long Sequence)> _events = new();
     private readonly byte[] _buffer = new byte[65_536];
     private readonly List<Endpoint> _endpoints = [];
-    private double _busyUntil;
+    private long _scheduledEvents;
 
     public BottleneckNetwork(int seed, int senders, int datagram = 1_472, long sendWindow = 1 << 20)
     {
@@ -50,14 +50,13 @@ internal sealed class BottleneckNetwork
 
     public int MaxReorderDelayUs { get; set; } = 1_000;
 
-    /// <summary>Gets or sets the rate at which the bottleneck queue drains, in bytes per microsecond.</summary>
-    public double BytesPerMicrosecond { get; set; } = 125;
-
-    /// <summary>Gets or sets the capacity of the bottleneck queue, in bytes.</summary>
-    public long QueueCapacityBytes { get; set; } = 4 << 20;
+    public BottleneckLink Link { get; set; } = new();
 
     /// <summary>Gets or sets the path MTU, in bytes. Larger datagrams are silently dropped in both directions.</summary>
     public int PathMtu { get; set; } = 65_507;
+
+    /// <summary>Gets or sets the time for which each datagram waits for a busy receive thread, in microseconds.</summary>
+    public long SocketWaitUs { get; set; }
 
     public bool WritesContinuously { get; set; } = true;
 
@@ -65,11 +64,11 @@ internal sealed class BottleneckNetwork
 
     public long DatagramsSent { get; private set; }
 
-    public long OverflowDrops { get; private set; }
-
     public int BlackHoles { get; private set; }
 
     public int UnreachableEvents { get; private set; }
+
+    public int Suspicions { get; private set; }
 
     public Session GetSender(int index = 0) => _endpoints[2 * index].Session;
 
@@ -78,6 +77,11 @@ internal sealed class BottleneckNetwork
     public void Write(int index = 0) => Assert.True(_endpoints[2 * index].Association!.Sender.TryWrite(Message.AsMemory(0, 100)));
 
     public long GetDeliveredBytes(int index) => _endpoints[(2 * index) + 1].DeliveredBytes;
+
+    public void Schedule(long delayUs, Action action) => _events.Enqueue(action, (Now + delayUs, _scheduledEvents++));
+
+    /// <summary>Returns the round-trip time with the jitter of an acknowledgement, in microseconds.</summary>
+    public long DrawRoundTripUs() => RoundTripUs + DrawAckJitterUs();
 
     /// <summary>Runs the simulation for the given number of microseconds.</summary>
     /// <returns>The throughput of delivered stream data during the run, in bytes per microsecond.</returns>
@@ -91,15 +95,11 @@ internal sealed class BottleneckNetwork
             var next = end;
             foreach (var endpoint in _endpoints)
                 next = Math.Min(next, endpoint.Deadline);
-            if (_network.TryPeek(out _, out var due))
-                next = Math.Min(next, due);
+            if (_events.TryPeek(out _, out var first))
+                next = Math.Min(next, first.DueUs);
             Now = Math.Max(Now, next);
-            while (_network.TryPeek(out var datagram, out due) && due <= Now)
-            {
-                _network.Dequeue();
-                datagram.To.Receive(datagram.Bytes);
-                SendPending(datagram.To);
-            }
+            while (_events.TryPeek(out _, out first) && first.DueUs <= Now)
+                _events.Dequeue()();
             foreach (var endpoint in _endpoints)
             {
                 if (endpoint.Deadline > Now)
@@ -129,23 +129,23 @@ internal sealed class BottleneckNetwork
         if (datagram.Length > PathMtu || _random.NextDouble() < LossProbability)
             return;
         var delay = (RoundTripUs / 2) + (_random.NextDouble() < ReorderProbability ? _random.Next(MaxReorderDelayUs) : 0);
-        if (from.Association is not null)
+        var linkDelayUs = from.Association is null ? DrawAckJitterUs() : Link.Send(datagram.Length, Now);
+        if (linkDelayUs is null)
+            return;
+        var bytes = datagram.ToArray();
+        var waitUs = SocketWaitUs;
+        Schedule(delay + linkDelayUs.Value + waitUs, Deliver);
+
+        void Deliver()
         {
-            _busyUntil = Math.Max(_busyUntil, Now);
-            if (((_busyUntil - Now) * BytesPerMicrosecond) + datagram.Length > QueueCapacityBytes)
-            {
-                OverflowDrops++;
-                return;
-            }
-            _busyUntil += datagram.Length / BytesPerMicrosecond;
-            delay += (long)(_busyUntil - Now);
+            from.Peer.Receive(bytes, waitUs);
+            SendPending(from.Peer);
         }
-        else
-            // Delay each acknowledgement by a random amount. Without this jitter, a sender whose packet has just left the queue
-            // would always refill the freed space and starve the other senders.
-            delay += _random.NextInt64(RoundTripUs / 2);
-        _network.Enqueue((from.Peer, datagram.ToArray()), Now + delay);
     }
+
+    // Without this jitter, a sender whose packet has just left the queue would always refill the freed space and starve the other
+    // senders.
+    private long DrawAckJitterUs() => _random.NextInt64(Math.Min(RoundTripUs / 2, 500));
 
     private sealed class Endpoint : ISessionOwner, IAssociationSink
     {
@@ -157,7 +157,6 @@ internal sealed class BottleneckNetwork
             var settings = new SessionSettings
             {
                 MaxDatagramBytes = datagram,
-                InitialWindowBytes = 64 * 1024,
                 SendWindowBytes = sendWindow,
                 ReceiveWindowBytes = 2 << 20,
                 QueueCapBytes = 64 << 20,
@@ -178,13 +177,13 @@ internal sealed class BottleneckNetwork
         public long Deadline { get; set; }
         public long DeliveredBytes { get; private set; }
 
-        public void Receive(byte[] datagram)
+        public void Receive(byte[] datagram, long waitUs)
         {
             var error = DatagramHeader.TryRead(datagram, ChecksumSeal.Instance, out var header, out var payload);
             // Assert.Equal is too slow to call for every datagram.
             if (error != DatagramError.None)
                 Assert.Fail($"A datagram was rejected: {error}.");
-            Assert.True(Session.Receive(header.Number, payload, _mesh.Now));
+            Assert.True(Session.Receive(header.Number, payload, _mesh.Now, waitUs));
             Assert.True(Session.Counters.Malformed == 0, "The session received a malformed packet.");
         }
 
@@ -196,7 +195,7 @@ internal sealed class BottleneckNetwork
 
         public void OnBlackHole() => _mesh.BlackHoles++;
 
-        public void OnSuspicion(bool suspected) { }
+        public void OnSuspicion(bool suspected) => _mesh.Suspicions += suspected ? 1 : 0;
 
         public void OnStall() { }
 

@@ -54,7 +54,7 @@ public class LossTests(ITestOutputHelper output)
     [Trait("Category", "Extended")]
     public void Congestion_control_avoids_collapse_and_starvation_when_a_shared_queue_overflows(int senders, long queue)
     {
-        var network = new BottleneckNetwork(1, senders) { RoundTripUs = 500, QueueCapacityBytes = queue };
+        var network = new BottleneckNetwork(1, senders) { RoundTripUs = 500, Link = { CapacityBytes = queue } };
         network.Run(200_000);
         var before = Enumerable.Range(0, senders).Select(network.GetDeliveredBytes).ToArray();
         var sent = network.DatagramsSent;
@@ -65,11 +65,11 @@ public class LossTests(ITestOutputHelper output)
             .Order()
             .ToList();
         output.WriteLine(
-            $"{rate:0.0} bytes per microsecond, {network.DatagramsSent - sent} datagrams sent, {network.OverflowDrops} dropped by the queue, senders got {shares[0]:0.00} to {shares[^1]:0.00} of a fair share"
+            $"{rate:0.0} bytes per microsecond, {network.DatagramsSent - sent} datagrams sent, {network.Link.Drops} dropped by the queue, senders got {shares[0]:0.00} to {shares[^1]:0.00} of a fair share"
         );
         Assert.True(
-            rate >= 0.9 * network.BytesPerMicrosecond,
-            $"The throughput was only {rate:0.0} of {network.BytesPerMicrosecond} bytes per microsecond."
+            rate >= 0.9 * network.Link.BytesPerUs,
+            $"The throughput was only {rate:0.0} of {network.Link.BytesPerUs} bytes per microsecond."
         );
         Assert.Equal(0, network.UnreachableEvents);
         Assert.True(shares[0] > 0.1, $"The slowest sender got only {shares[0]:0.00} of its fair share.");
@@ -113,8 +113,7 @@ public class LossTests(ITestOutputHelper output)
         // per second. The queue drains only about 118,000 datagrams per second.
         var network = new BottleneckNetwork(1, senders: 300)
         {
-            BytesPerMicrosecond = 20,
-            QueueCapacityBytes = 200_000,
+            Link = { BytesPerUs = 20, CapacityBytes = 200_000 },
             WritesContinuously = false,
         };
         for (var round = 0; round < 150; round++)
@@ -129,8 +128,8 @@ public class LossTests(ITestOutputHelper output)
             duplicated += network.GetSender(i).Counters.DuplicatedTailPackets;
             sent += network.GetSender(i).Counters.PacketsOut;
         }
-        output.WriteLine($"{duplicated} of {sent} packets were duplicated, {network.OverflowDrops} were dropped by the queue");
-        Assert.True(network.OverflowDrops > 0);
+        output.WriteLine($"{duplicated} of {sent} packets were duplicated, {network.Link.Drops} were dropped by the queue");
+        Assert.True(network.Link.Drops > 0);
         Assert.True(duplicated < sent / 20, $"{duplicated} of {sent} packets were duplicated, but fewer than 5 % were expected.");
     }
 
@@ -158,50 +157,7 @@ public class LossTests(ITestOutputHelper output)
             late < sentAfterWarmUp / 500,
             $"{late} of {sentAfterWarmUp} packets were declared lost, but fewer than 0.2 % were expected."
         );
-        Assert.True(rate > 0.9 * network.BytesPerMicrosecond);
-    }
-
-    [Fact]
-    public void CongestionWindow_grows_as_in_RFC_9002_and_shrinks_in_proportion_to_the_loss_rate()
-    {
-        var window = new CongestionWindow(initialBytes: 100_000, maxBytes: 256_000);
-        window.OnAcked(1_000, 1, 100_000, nowUs: 5);
-        Assert.Equal(101_000, window.Bytes); // In slow start, the window grows by the number of acknowledged bytes.
-        window.OnAcked(1_000, 2, 20_000, nowUs: 6);
-        Assert.Equal(101_000, window.Bytes); // An underutilized window does not grow.
-        for (var i = 0; i < 5; i++)
-            window.OnLost(sentAtUs: 7);
-        for (var i = 0; i < 45; i++)
-            window.OnAcked(10, 7, 0, nowUs: 10);
-        window.OnAcked(10, 11, 0, nowUs: 15);
-        // Losing 5 of 53 packets counts as random loss, so the window does not shrink.
-        Assert.Equal(101_000, window.Bytes);
-        for (var i = 0; i < 20; i++)
-            window.OnLost(sentAtUs: 12);
-        for (var i = 0; i < 40; i++)
-            window.OnAcked(10, 12, 0, nowUs: 16);
-        window.OnAcked(10, 16, 0, nowUs: 20);
-        // Losing 20 of 61 packets (32 %) counts as congestion, so the window shrinks by 32 %.
-        Assert.Equal(101_000 * 68 / 100, window.Bytes);
-        for (var i = 0; i < 60; i++)
-            window.OnLost(sentAtUs: 13);
-        window.OnAcked(10, 20, 0, nowUs: 25);
-        window.OnAcked(10, 26, 0, nowUs: 30);
-        Assert.Equal(68_680, window.Bytes); // Losses of packets that were sent before the window shrank are ignored.
-        for (var i = 0; i < 69; i++)
-            window.OnAcked(1_000, 31, 68_680, nowUs: 40);
-        // In congestion avoidance, the window grows by 1/256 of its maximum size each time a full window of data is acknowledged.
-        Assert.InRange(window.Bytes, 68_680 + 980, 68_680 + 1_000);
-        for (var i = 0; i < 60; i++)
-            window.OnLost(sentAtUs: 41);
-        window.OnSpuriousLoss(60);
-        window.OnAcked(1_000, 42, 0, nowUs: 50);
-        Assert.InRange(window.Bytes, 69_660, 69_680);
-        window.OnPersistentCongestion();
-        Assert.Equal(CongestionWindow.MinBytes, window.Bytes);
-        for (var i = 0; i < 1_000; i++)
-            window.OnAcked(100_000, 100 + i, 256_000, nowUs: 200 + i);
-        Assert.Equal(256_000, window.Bytes);
+        Assert.True(rate > 0.9 * network.Link.BytesPerUs);
     }
 
     [Fact]

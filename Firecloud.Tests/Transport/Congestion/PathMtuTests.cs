@@ -46,9 +46,9 @@ public class PathMtuTests
     [Fact]
     public void Lost_MTU_probes_do_not_shrink_the_congestion_window()
     {
-        var network = new BottleneckNetwork(1, 1, datagram: 65_507) { PathMtu = 1_372 };
-        Assert.True(network.Run(300_000) > 0.8 * network.BytesPerMicrosecond);
-        Assert.Equal((1 << 20, 0), (network.GetSender().CongestionWindowBytes, network.GetSender().Counters.Lost));
+        var network = new BottleneckNetwork(1, 1, datagram: 65_507, sendWindow: 256 << 10) { PathMtu = 1_372 };
+        Assert.True(network.Run(300_000) > 0.8 * network.Link.BytesPerUs);
+        Assert.Equal((256 << 10, 0), (network.GetSender().CongestionWindowBytes, network.GetSender().Counters.Lost));
     }
 
     [Theory]
@@ -93,7 +93,7 @@ public class PathMtuTests
         network.Run(3_000_000);
         network.WritesContinuously = true;
         Assert.InRange(network.GetSender().DatagramSize, reducedMtu - 16, reducedMtu);
-        Assert.True(network.Run(100_000) > 0.8 * network.BytesPerMicrosecond);
+        Assert.True(network.Run(100_000) > 0.8 * network.Link.BytesPerUs);
     }
 
     [Fact]

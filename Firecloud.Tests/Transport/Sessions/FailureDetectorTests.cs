@@ -11,15 +11,15 @@ public class FailureDetectorTests
     private const long StartUs = 10_000_000;
 
     private readonly FakeSessionOwner _owner = new();
+    private readonly RttEstimator _rtt = new();
     private readonly FailureDetector _detector;
 
-    public FailureDetectorTests() => _detector = new FailureDetector(Settings, _owner, StartUs);
+    public FailureDetectorTests() => _detector = new FailureDetector(Settings, _owner, _rtt, StartUs);
 
     private static SessionSettings Settings =>
         new()
         {
             MaxDatagramBytes = PathMtu.BaseSize,
-            InitialWindowBytes = 1,
             SendWindowBytes = 1,
             ReceiveWindowBytes = 1,
             QueueCapBytes = 1,

@@ -15,7 +15,6 @@ public class SessionSimulationTests
         new()
         {
             MaxDatagramBytes = 1_200,
-            InitialWindowBytes = 12_000,
             SendWindowBytes = 100_000,
             ReceiveWindowBytes = 64 * 1024,
             QueueCapBytes = 1 << 20,

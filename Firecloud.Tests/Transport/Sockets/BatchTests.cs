@@ -48,6 +48,20 @@ public sealed class BatchTests : IDisposable
     }
 
     [LinuxFact]
+    public void ReceiveBatch_reports_how_long_each_datagram_has_waited()
+    {
+        var received = new ReceiveBatch(1);
+        for (var round = 0; round < 2; round++)
+        {
+            var before = TimeProvider.System.GetUtcNow().AddMilliseconds(-1);
+            _sender.Send("1"u8, Target);
+            Assert.Equal(1, _receiver.Receive(received));
+            var elapsed = TimeProvider.System.GetUtcNow() - before;
+            Assert.InRange(received.TakeWaitUs(0, before.AddSeconds(1)), 1e6 - elapsed.TotalMicroseconds - 1, 1e6 - 1);
+        }
+    }
+
+    [LinuxFact]
     public void UdpSocket_sends_the_rest_of_a_batch_after_one_datagram_fails()
     {
         var batch = new SendBatch();
