@@ -27,6 +27,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     private readonly Reconfigurator _reconfigurator = new(node.Self, node.Record, Random.Shared)
     {
         MinMoveDurationMs = node.Settings.Proposer.TombstonePurgeDelayMs,
+        StreamLimits = new() { NowMs = node.Time.MonotonicMs },
     };
     private readonly RemoteActors _masters = new(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Master}");
     private readonly RemoteActors _replicas = new(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Replica}");

@@ -86,6 +86,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         {
             TombstonePurgeDelayMs = node.Settings.Proposer.TombstonePurgeDelayMs,
             NowMicros = () => (long)Stopwatch.GetElapsedTime(0).TotalMicroseconds,
+            Stream = new() { NowMs = node.Time.MonotonicMs },
         };
         _replica = new Firecloud.Protocol.Replicas.Replica(
             node.Configuration,

@@ -3,6 +3,8 @@ using System.Runtime.CompilerServices;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Client.Backup;
 
@@ -49,14 +51,16 @@ internal sealed class RangeScanReader(FirecloudClient client)
     )
     {
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        var next = ReadPageAsync(request, stop.Token);
+        var window = new BulkWindow();
+        var clock = Stopwatch.StartNew();
+        var next = ReadWindowAsync(request.Interval);
         try
         {
             while (next is not null)
             {
                 var page = await next.ConfigureAwait(false);
                 // The cluster reads the next page while the caller processes this one.
-                next = page.Remaining is { } rest ? ReadPageAsync(request with { Interval = rest }, stop.Token) : null;
+                next = page.Remaining is { } rest ? ReadWindowAsync(rest) : null;
                 _count += page.Entries.Count;
                 if (page.Statistics is { } statistics)
                     Fraction = (double)_count / Math.Max(1, statistics.Keys);
@@ -68,6 +72,17 @@ internal sealed class RangeScanReader(FirecloudClient client)
         {
             await stop.CancelAsync().ConfigureAwait(false);
             await (next ?? Task.CompletedTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
+        async Task<RangeResponse> ReadWindowAsync(KeyInterval interval)
+        {
+            var allowance = window.GetAllowance(clock.ElapsedMilliseconds);
+            var limited = request with { Interval = interval, Limit = allowance.Records };
+            var page = await ReadPageAsync(limited, stop.Token).ConfigureAwait(false);
+            var bytes = page.Entries.Sum(entry => RangeRead.GetSize(entry));
+            window.CountRecords(page.Entries.Count, bytes);
+            window.OnResponse(allowance, bytes, clock.ElapsedMilliseconds);
+            return page;
         }
     }
 

@@ -113,7 +113,9 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
     private async Task SendAsync(SnapshotRound round, CancellationToken cancellationToken)
     {
         var timeout = TimeSpan.FromMilliseconds(round.TimeoutMs);
+        var clock = Stopwatch.StartNew();
         round.Responses = await Task.WhenAll(round.Members.Select(RequestAsync)).ConfigureAwait(false);
+        round.ElapsedMs = clock.ElapsedMilliseconds;
         cancellationToken.ThrowIfCancellationRequested();
 
         async Task<SnapshotResponse?> RequestAsync(Member member)

@@ -1,4 +1,7 @@
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Streaming;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Bulk;
 
@@ -9,8 +12,8 @@ internal delegate Task<OperationResult[]> BatchSender(IReadOnlyList<(StoreKey Ke
 /// Sends the writes of a restore, an import or a prefix deletion in batches. If a key occurs more than once, its last write wins.
 /// </summary>
 /// <remarks>
-/// A large batch costs less per key, but other clients' requests wait behind it. The batch size therefore adapts to the observed
-/// latency, and drops to the minimum while the cluster throttles bulk writes in favor of other clients.
+/// A large batch costs less per key, but other clients' requests wait behind it. A <see cref="BulkWindow"/> therefore
+/// limits the batches, which also shrink while the cluster throttles bulk writes in favor of other clients.
 /// </remarks>
 /// <param name="send">The function that submits a batch.</param>
 /// <param name="isRetried">Selects the failures after which a write is retried.</param>
@@ -31,11 +34,6 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
 
     private const double GrowthFactor = 1.25;
 
-    // The latency target is at least this multiple of the lowest observed latency, because smaller batches cannot compensate for
-    // a slow network or disk.
-    private const int MinLatencyFactor = 4;
-
-    private static readonly TimeSpan TargetLatency = TimeSpan.FromMilliseconds(10);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     // The time for which a batch is retried while none of its writes succeeds.
@@ -47,10 +45,10 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
 
     // The keys for which a write had an unknown outcome. That write can still take effect, even after a retry has succeeded.
     private readonly HashSet<Key> _unknownKeys = [];
-    private readonly Queue<(Batch Batch, Task<TimeSpan> Latency)> _inFlight = new();
+    private readonly Queue<(Batch Batch, Task<long> EndedMs)> _inFlight = new();
+    private readonly BulkWindow _window = new();
     private Batch _next = new();
     private double _costLimit = MinBatchCost;
-    private TimeSpan _minLatency = TimeSpan.MaxValue;
     private volatile bool _isStopped;
 
     public TimeProvider Time { get; init; } = TimeProvider.System;
@@ -85,7 +83,8 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
                 if (!read.IsCompletedSuccessfully || !await read.ConfigureAwait(false))
                     break;
                 _next.Add(source.Current.Key, source.Current.Operation, GetValueBytes(source.Current.Operation));
-                if (_next.Cost < _costLimit)
+                _next.Allowance = _window.GetAllowance(Time.MonotonicMs());
+                if (_next.Cost < _costLimit && _next.MessageBytes < _next.Allowance.Bytes / MaxBatchesInFlight)
                     continue;
                 while (_inFlight.Count == MaxBatchesInFlight || _inFlight.Any(sent => sent.Batch.Overlaps(_next)))
                     await CompleteOldestAsync().ConfigureAwait(false);
@@ -99,18 +98,18 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         finally
         {
             _isStopped = true;
-            Task[] pending = [read, .. _inFlight.Select(sent => sent.Latency)];
+            Task[] pending = [read, .. _inFlight.Select(sent => sent.EndedMs)];
             await Task.WhenAll(pending).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             await source.DisposeAsync().ConfigureAwait(false);
         }
     }
 
     // Sends the partially filled batch if no batch is in flight, and returns the task of the oldest batch in flight.
-    private Task<TimeSpan>? SendIfIdle()
+    private Task<long>? SendIfIdle()
     {
         if (_inFlight.Count == 0)
             SendNext();
-        return _inFlight.TryPeek(out var oldest) ? oldest.Latency : null;
+        return _inFlight.TryPeek(out var oldest) ? oldest.EndedMs : null;
     }
 
     private void SendNext()
@@ -122,6 +121,8 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         _isStopped = Failures.Count > 0;
         if (_isStopped)
             return;
+        _next.Allowance = _next.Allowance with { StartedMs = Time.MonotonicMs() };
+        _next.BytesInFlight = _next.MessageBytes + _inFlight.Sum(sent => sent.Batch.MessageBytes);
         _inFlight.Enqueue((_next, WriteAsync(_next)));
         _next = new Batch();
     }
@@ -129,9 +130,9 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
     private async Task CompleteOldestAsync()
     {
         var (batch, running) = _inFlight.Dequeue();
-        var latency = await running.ConfigureAwait(false);
-        _minLatency = latency < _minLatency ? latency : _minLatency;
-        if (batch.IsThrottled || (latency > TargetLatency && latency > MinLatencyFactor * _minLatency))
+        var endedMs = await running.ConfigureAwait(false);
+        _window.OnResponse(batch.Allowance, batch.BytesInFlight, endedMs);
+        if (batch.IsThrottled)
             _costLimit = Math.Max(_costLimit / GrowthFactor, MinBatchCost);
         else
             _costLimit = Math.Clamp(batch.Cost * GrowthFactor, _costLimit, MaxBatchCost);
@@ -141,11 +142,11 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         step.Add(batch.Count - batch.Failures.Count, batch.Bytes);
     }
 
-    private async Task<TimeSpan> WriteAsync(Batch batch)
+    // Returns the time at which the last result arrived, in milliseconds.
+    private async Task<long> WriteAsync(Batch batch)
     {
         var pending = batch.Writes.Select(write => (Key: StoreKey.FromStored(write.Key.Bytes), Operation: write.Value)).ToList();
-        var started = Time.GetTimestamp();
-        for (var progressed = started; ; await Task.Delay(RetryDelay, Time).ConfigureAwait(false))
+        for (var progressed = Time.GetTimestamp(); ; await Task.Delay(RetryDelay, Time).ConfigureAwait(false))
         {
             var results = await send(pending).ConfigureAwait(false);
             batch.IsThrottled = Array.Exists(results, result => result.Backpressure is not null);
@@ -158,7 +159,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
             if (failed.Count == 0 || !mayRetry || failed.Exists(i => !isRetried(results[i])))
             {
                 batch.Failures.AddRange(failed.OrderBy(i => isRetried(results[i])).Select(i => (pending[i].Key, results[i])));
-                return Time.GetElapsedTime(started);
+                return Time.MonotonicMs();
             }
             pending = failed.ConvertAll(i => pending[i]);
         }
@@ -181,6 +182,13 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         public long Bytes { get; private set; }
 
         public long Cost => Bytes + (Count * WriteOverhead);
+
+        public long MessageBytes => Bytes + (Count * Batching.ItemOverheadBytes);
+
+        public BulkAllowance Allowance { get; set; }
+
+        // The size of this batch and of those that were in flight when it was sent.
+        public long BytesInFlight { get; set; }
 
         public void Add(Key key, Operation operation, long valueBytes)
         {

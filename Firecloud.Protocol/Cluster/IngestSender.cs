@@ -6,6 +6,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Cluster;
 
@@ -16,7 +17,8 @@ namespace Firecloud.Protocol.Cluster;
 /// <param name="move">The cluster map entry of the moving shards, which specifies the target cell and the move's epoch.</param>
 /// <param name="random">Generates the first nonce, so that acknowledgements meant for an earlier sender do not match.</param>
 /// <param name="rules">The protocol rules.</param>
-internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random random, Rules rules)
+/// <param name="readClockMs">See <see cref="StreamLimits.NowMs"/>.</param>
+internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random random, Rules rules, Func<long> readClockMs)
 {
     /// <summary>
     /// The approximate maximum size of an Ingest message, chosen so that a replica can store it in a few milliseconds.
@@ -28,19 +30,21 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
     /// </summary>
     public const int StragglerTimeoutMs = 2000;
 
-    private const int MaxWindowBytes = 1 << 20;
+    private const int MinMessagesPerWindow = 4;
     private const int RetryIntervalMs = 500;
-    private const int MaxRetryIntervalMs = 4000;
+    private const int MaxRetryIntervalMs = BulkWindow.MaxTimeoutFactor * RetryIntervalMs;
 
     // The first retry is early, because the first Ingest usually arrives just before the target cell is ready to import.
     private const int FirstRetryIntervalMs = 20;
 
+    private readonly Queue<IngestedRecord> _unsent = new();
     private readonly Queue<PendingIngest> _window = new();
+    private readonly BulkWindow _limit = new();
     private readonly ulong _firstNonce = (ulong)random.NextInt64();
     private Configuration _target = map.FindCell(move.Cell)!.Configuration;
     private MemberSet _stragglers;
     private ulong _sentCount;
-    private int _minRetryIntervalMs = FirstRetryIntervalMs;
+    private bool _hasReachedQuorum;
     private long _nowMs;
     private long _progressMs;
     private long _retryAtMs;
@@ -50,10 +54,14 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
     public List<(Member[] To, Ingest Ingest)> Outbox { get; } = [];
 
     /// <summary>Gets a value indicating whether the send window has space for another batch of records.</summary>
-    public bool HasCapacity => _window.Count < IngestQueue.MaxLength / 2 && _window.Sum(sent => sent.Bytes) < MaxWindowBytes;
+    public bool HasCapacity => _unsent.Count == 0 && !IsWindowFull;
 
     /// <summary>Gets a value indicating whether a quorum of the target cell has synced all sent records to disk.</summary>
-    public bool IsDone => _window.All(sent => sent.HasQuorum);
+    public bool IsDone => _unsent.Count == 0 && _window.All(sent => sent.HasQuorum);
+
+    private bool IsWindowFull => _window.Count >= IngestQueue.MaxLength / 2;
+
+    private int MinRetryIntervalMs => _hasReachedQuorum ? _limit.GetTimeoutMs(RetryIntervalMs) : FirstRetryIntervalMs;
 
     /// <summary>Returns true if a shard at the given location belongs to this move.</summary>
     public bool Covers(ShardLocation location) => (location.Cell, location.Epoch) == (move.Cell, move.Epoch);
@@ -61,21 +69,13 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
     /// <summary>Updates the target cell's member list from a newer cluster map.</summary>
     public void OnMapChanged(ClusterMap newest) => _target = newest.FindCell(move.Cell)!.Configuration;
 
-    /// <summary>Sends one batch of records. The caller must not change the list afterwards.</summary>
+    /// <summary>Sends one batch of records, as fast as the send window allows.</summary>
     public void Send(IReadOnlyList<IngestedRecord> records)
     {
-        if (_window.Count == 0)
-            OnProgress();
-        foreach (var part in Batching.Split(records, MaxIngestBytes, GetSize))
-        {
-            var ingest = new Ingest(map.ClusterId, move.Epoch, _firstNonce + _sentCount++, part);
-            _window.Enqueue(new PendingIngest(ingest, part.Sum(GetSize)));
-            // Send to lagging replicas only occasionally, as a probe, so that messages do not queue up for them.
-            var isProbe = _nowMs >= _probeAtMs;
-            if (isProbe)
-                _probeAtMs = _nowMs + RetryIntervalMs;
-            Transmit(ingest, except: isProbe ? [] : _stragglers);
-        }
+        _nowMs = Math.Max(_nowMs, readClockMs());
+        foreach (var record in records)
+            _unsent.Enqueue(record);
+        FillWindow();
     }
 
     /// <summary>Retransmits the unacknowledged messages if the send window has stalled.</summary>
@@ -90,7 +90,7 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
         }
         if (nowMs < _retryAtMs)
             return;
-        _retryAtMs = nowMs + Math.Clamp(nowMs - _progressMs, _minRetryIntervalMs, MaxRetryIntervalMs);
+        _retryAtMs = nowMs + Math.Clamp(nowMs - _progressMs, MinRetryIntervalMs, MaxRetryIntervalMs);
         // If a message has not reached a quorum, resend it even to the replicas that acknowledged it, because their
         // acknowledgements may be from an earlier epoch or incarnation.
         foreach (var sent in _window)
@@ -104,29 +104,67 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
         _stragglers = _stragglers.Without(ack.From);
         if (_window.FirstOrDefault(sent => sent.Ingest.Nonce == ack.Nonce) is not { } pending)
             return;
+        _nowMs = Math.Max(_nowMs, readClockMs());
         var isRepeated = pending.Responded.Contains(ack.From);
         pending.Add(ack, rules);
-        if (pending.HasQuorum)
-            _minRetryIntervalMs = RetryIntervalMs;
+        _hasReachedQuorum |= pending.HasQuorum;
         if (!isRepeated)
             OnProgress();
         AdvanceWindow();
     }
 
-    private static int GetSize(IngestedRecord item) =>
-        item.Key.Length + (item.Record.Value?.Length ?? 0) + (item.Record.Previous?.Length ?? 0);
+    private static int GetSize(IngestedRecord item) => Batching.SizeOf(item.Key, item.Record);
 
     private void OnProgress()
     {
         _progressMs = _nowMs;
-        _retryAtMs = _nowMs + _minRetryIntervalMs;
+        _retryAtMs = _nowMs + MinRetryIntervalMs;
     }
 
     private void AdvanceWindow()
     {
         var awaited = _target.Votes.AllMembers - _stragglers;
         while (_window.TryPeek(out var oldest) && oldest.HasQuorum && (awaited - oldest.Responded).IsEmpty)
+        {
             _window.Dequeue();
+            _limit.OnResponse(oldest.Allowance, oldest.BytesInFlight, _nowMs);
+        }
+        FillWindow();
+    }
+
+    private void FillWindow()
+    {
+        if (_window.Count == 0)
+            OnProgress();
+        var allowance = _limit.GetAllowance(_nowMs);
+        var maxBytes = Math.Clamp(allowance.Bytes / MinMessagesPerWindow, BulkWindow.MinBytes, MaxIngestBytes);
+        var bytesInFlight = _window.Sum(sent => sent.Bytes);
+        while (!IsWindowFull && _unsent.TryPeek(out var first))
+        {
+            if (bytesInFlight > 0 && bytesInFlight + Math.Max(maxBytes, GetSize(first)) > allowance.Bytes)
+                return;
+            var (records, bytes) = TakeUnsent(maxBytes);
+            bytesInFlight += bytes;
+            var ingest = new Ingest(map.ClusterId, move.Epoch, _firstNonce + _sentCount++, records);
+            _window.Enqueue(new PendingIngest(ingest, bytes) { Allowance = allowance, BytesInFlight = bytesInFlight });
+            // Send to lagging replicas only occasionally, as a probe, so that messages do not queue up for them.
+            var isProbe = _nowMs >= _probeAtMs;
+            if (isProbe)
+                _probeAtMs = _nowMs + RetryIntervalMs;
+            Transmit(ingest, except: isProbe ? [] : _stragglers);
+        }
+    }
+
+    private (List<IngestedRecord> Records, int Bytes) TakeUnsent(int maxBytes)
+    {
+        var records = new List<IngestedRecord>();
+        var bytes = 0;
+        while (_unsent.TryPeek(out var next) && (bytes == 0 || bytes + GetSize(next) <= maxBytes))
+        {
+            records.Add(_unsent.Dequeue());
+            bytes += GetSize(next);
+        }
+        return (records, bytes);
     }
 
     private void Transmit(Ingest ingest, MemberSet except)
@@ -142,6 +180,11 @@ internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random ra
         public Ingest Ingest => ingest;
 
         public int Bytes => bytes;
+
+        public BulkAllowance Allowance { get; init; }
+
+        // The size of the send window just after this message was added.
+        public int BytesInFlight { get; init; }
 
         public MemberSet Responded { get; private set; }
 

@@ -46,7 +46,7 @@ internal sealed class ReReplication
         // Send records directly to the target only if this cell has not lost state during the move. After such a loss, a chosen
         // record may differ from the one that the target has already received.
         if (move is not null && !_placement.IsSuspended && !map.FindCell(own)!.HasLostStateSince(move.Epoch))
-            Ingests = new IngestSender(map, move, random, rules);
+            Ingests = new IngestSender(map, move, random, rules, limits.NowMs);
 
         bool IsCopied(int shard) => record.Unsettled.Count > 0 ? configuration.Placement.Stores(shard) : IsSealed(shard);
     }

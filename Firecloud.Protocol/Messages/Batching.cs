@@ -7,8 +7,8 @@ namespace Firecloud.Protocol.Messages;
 /// </summary>
 internal static class Batching
 {
-    // The estimated size of an item without its key and value (numbers, ballots and similar fields), in bytes.
-    private const int ItemOverheadBytes = 96;
+    /// <summary>The estimated size of an item without its key and value (numbers, ballots and so on), in bytes.</summary>
+    public const int ItemOverheadBytes = 96;
 
     // The size up to which a deduplication list counts as part of the overhead, in bytes.
     private const int MaxPlainListBytes = 256;

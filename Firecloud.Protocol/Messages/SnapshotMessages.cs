@@ -28,9 +28,12 @@ internal enum SnapshotStep : byte
 /// <summary>A backup's request to one replica. See docs/internals/backups.md.</summary>
 /// <param name="Step">The action.</param>
 /// <param name="Id">The random ID of the snapshot. A replica receives at most one Pause per ID.</param>
-/// <param name="PauseMs">The timeout of the pause, in milliseconds.</param>
+/// <param name="Limit">
+/// The timeout of a Pause in milliseconds, or the approximate maximum size of the response to a Read in bytes. With 0, the
+/// replica chooses that size.
+/// </param>
 /// <param name="Interval">The keys to read.</param>
-internal sealed record SnapshotRequest(SnapshotStep Step, ulong Id, int PauseMs, KeyInterval Interval)
+internal sealed record SnapshotRequest(SnapshotStep Step, ulong Id, int Limit, KeyInterval Interval)
 {
     /// <summary>Gets the ID that all cells of the cluster share. The ID in a frame's header belongs to only one cell.</summary>
     public ulong ClusterId { get; init; }

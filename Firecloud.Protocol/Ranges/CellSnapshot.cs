@@ -1,5 +1,7 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Ranges;
 
@@ -15,6 +17,9 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
     // Reads go to the shortest prefix of this list that forms a quorum.
     private readonly List<Member> _members = [.. members.OrderByDescending(member => GetVotes(state.Configuration!, member))];
 
+    private readonly BulkWindow _window = new();
+    private long _waitedMs; // The total time spent waiting for this cell, which serves as the clock of the window.
+
     public Configuration Configuration => state.Configuration!;
 
     public long KeyCount => state.KeyCount;
@@ -29,10 +34,14 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
     {
         for (var attempt = 1; attempt <= MaxReadAttempts && ChooseQuorum() is { } quorum; attempt++)
         {
-            var round = new SnapshotRound(quorum, new(SnapshotStep.Read, id, 0, cursor.Unread!), attempt * ReadTimeoutMs);
+            var allowance = _window.GetAllowance(_waitedMs);
+            var request = new SnapshotRequest(SnapshotStep.Read, id, allowance.Bytes, cursor.Unread!);
+            var round = new SnapshotRound(quorum, request, attempt * _window.GetTimeoutMs(ReadTimeoutMs));
             yield return round;
+            _waitedMs += round.ElapsedMs;
             if (round.Done.Count() == quorum.Length)
             {
+                _window.OnResponse(allowance, round.Done.Max(done => SizeOf(done.Response)), _waitedMs);
                 Merge([.. round.Done.Select(done => done.Response)], cursor);
                 yield break;
             }
@@ -45,6 +54,9 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
         }
         _members.Clear();
     }
+
+    private static long SizeOf(SnapshotResponse page) =>
+        page.Records.Sum(each => (long)SnapshotServer.SizeOf(each.Key, each.Stored.Record));
 
     private static int GetVotes(Configuration configuration, Member member) =>
         configuration.Members.Select((each, slot) => each.HasSameAddress(member) ? configuration.Votes[slot] : 0).Sum();

@@ -12,6 +12,9 @@ internal sealed record SnapshotRound(Member[] Members, SnapshotRequest Request, 
     /// <summary>Gets or sets the responses in the order of the members, with null for each that did not arrive in time.</summary>
     public SnapshotResponse?[] Responses { get; set; } = [];
 
+    /// <summary>Gets or sets the time for which the host has waited for the responses, in milliseconds.</summary>
+    public long ElapsedMs { get; set; }
+
     /// <summary>Gets the members that have executed the request, with their responses.</summary>
     public IEnumerable<(Member Member, SnapshotResponse Response)> Done =>
         Members.Zip(Responses).Where(pair => pair.Second is { IsDone: true }).Select(pair => (pair.First, pair.Second!));

@@ -45,7 +45,7 @@ internal sealed class AntiEntropy(
     // The maximum number of shards whose leaf hashes are sent in one response (8 KiB in total).
     private const int MaxShards = 16;
     private const int MaxLeaves = 1024; // The maximum number of tree leaves in one request.
-    private const long TimeoutMs = 1000;
+    private const int MinTimeoutMs = 1000;
 
     // The history of the leaf hashes starts this long before a comparison, because the other member may lag behind.
     private const long HistoryLeadMs = 200;
@@ -71,6 +71,8 @@ internal sealed class AntiEntropy(
     private readonly LeafHistory _history = new(store, configuration.Shards);
     private readonly int[] _differingShards = new int[configuration.Members.Count];
     private readonly long[] _missingRecords = new long[configuration.Members.Count];
+    private readonly BulkWindow _window = new();
+    private BulkAllowance _allowance; // The allowance of the request in flight.
     private MemberSet _reachable;
     private ulong _nonce;
     private int _currentPeer = -1;
@@ -100,6 +102,10 @@ internal sealed class AntiEntropy(
 
     private long MinRecordsForPass =>
         Math.Max(limits.MinRecordsForPass, Math.Min(store.Count / RecordsPerMissingRecord, MaxRecordsForComparisons));
+
+    private long PreciseNowMs => Math.Max(_nowMs, StreamLimits.NowMs());
+
+    private int MaxRequestedKeys => Math.Min(_allowance.Records, ReadBudget.MaxReads);
 
     private bool HasQuorum => !_reachable.IsEmpty && configuration.Votes.IsQuorum(_reachable.With(self));
 
@@ -177,7 +183,10 @@ internal sealed class AntiEntropy(
             Compare(_sample);
         }
         if (nowMs > _responseDueMs)
+        {
+            _window.OnWaited(nowMs - _allowance.StartedMs);
             FinishComparison(limits.PauseMs);
+        }
         if (_currentPeer >= 0)
             return;
         if (_reachable.IsEmpty)
@@ -318,12 +327,15 @@ internal sealed class AntiEntropy(
     {
         if (_sample is null || !TryAccept(response.From, response.Nonce))
             return;
+        var bytes = response.Records.Sum(entry => (long)Batching.SizeOf(entry.Key, entry.Stored.Record));
+        _window.CountRecords(response.Records.Count, bytes);
+        _window.OnResponse(_allowance, bytes, PreciseNowMs);
         foreach (var entry in response.Records)
             OnFetched(_sample, entry.Key, entry.Stored.Record);
         // The response omits the keys that no longer exist, and those that did not fit within its size limit.
         var toFetch = _sample.ToFetch;
         var lastIndex = response.Records is [.., var last] ? toFetch.FindIndex(version => version.Key == last.Key) : -1;
-        toFetch.RemoveRange(0, lastIndex >= 0 ? lastIndex + 1 : Math.Min(toFetch.Count, ReadBudget.MaxReads));
+        toFetch.RemoveRange(0, lastIndex >= 0 ? lastIndex + 1 : Math.Min(toFetch.Count, MaxRequestedKeys));
         if (toFetch.Count > 0)
             RequestRecords(toFetch);
         else
@@ -441,10 +453,11 @@ internal sealed class AntiEntropy(
 
     private void RequestRecords(List<KeyVersion> versions)
     {
-        var keys = new Key[Math.Min(versions.Count, ReadBudget.MaxReads)];
+        StartRequest();
+        var keys = new Key[Math.Min(versions.Count, MaxRequestedKeys)];
         for (var i = 0; i < keys.Length; i++)
             keys[i] = versions[i].Key;
-        Send(new RecordsRequest(self, _nonce, keys));
+        Outbox.Add((_currentPeer, new RecordsRequest(self, _nonce, keys)));
     }
 
     private void StartPass()
@@ -512,8 +525,14 @@ internal sealed class AntiEntropy(
 
     private void Send(object request)
     {
+        StartRequest();
         Outbox.Add((_currentPeer, request));
-        _responseDueMs = _nowMs + TimeoutMs;
+    }
+
+    private void StartRequest()
+    {
+        _allowance = _window.GetAllowance(PreciseNowMs);
+        _responseDueMs = _nowMs + _window.GetTimeoutMs(MinTimeoutMs);
     }
 
     private void FinishComparison(int pauseMs)
@@ -548,6 +567,7 @@ internal sealed class AntiEntropy(
         if (from != _currentPeer || nonce != _nonce)
             return false;
         _nonce++;
+        _window.OnWaited(PreciseNowMs - _allowance.StartedMs);
         _responseDueMs = long.MaxValue;
         return true;
     }

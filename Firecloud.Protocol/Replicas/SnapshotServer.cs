@@ -37,6 +37,10 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
     // more than 2 MiB larger than the largest record.
     private int MaxResponseBytes => Math.Min(5 * maxPageBytes, 3 << 19);
 
+    /// <summary>Returns the number of bytes that a record counts towards the limit of a response.</summary>
+    public static int SizeOf(Key key, Record record) =>
+        Batching.SizeOf(key, record) + record.PackedDedupList.Length + (record.Lock is null ? 0 : LockBytes);
+
     /// <summary>Executes a request, or queues it if it is a read.</summary>
     /// <param name="request">The request.</param>
     /// <param name="state">
@@ -54,7 +58,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
                 respond(state);
                 break;
             case SnapshotStep.Pause when canCreate:
-                _snapshots[request.Id] = (store.CreateSnapshot(), nowMs + Math.Min(request.PauseMs, MaxPauseMs));
+                _snapshots[request.Id] = (store.CreateSnapshot(), nowMs + Math.Min(request.Limit, MaxPauseMs));
                 _pauses.Add(request.Id);
                 respond(state);
                 break;
@@ -65,7 +69,8 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
                 break;
             case SnapshotStep.Read when exists:
                 _reads.RemoveAll(read => read.Request.Id == request.Id); // The backup has abandoned any earlier read.
-                _reads.Add(new PendingRead(request, respond) { DueMs = nowMs + MaxReadMs });
+                var maxBytes = request.Limit > 0 ? Math.Min(request.Limit, MaxResponseBytes) : MaxResponseBytes;
+                _reads.Add(new PendingRead(request, respond) { DueMs = nowMs + MaxReadMs, MaxBytes = maxBytes });
                 break;
             case SnapshotStep.Release when exists:
                 Discard(request.Id);
@@ -89,7 +94,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
             return;
         }
         var last = ReadPage(snapshot, read);
-        var mayContinue = read.Bytes < MaxResponseBytes && _nowMs < read.DueMs;
+        var mayContinue = read.Bytes < read.MaxBytes && _nowMs < read.DueMs;
         if (mayContinue && last is { } key && read.Unread.After(key.Span, isReverse: false) is { } unread)
         {
             read.Unread = unread;
@@ -121,13 +126,12 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
     private Key? ReadPage(IStoreSnapshot snapshot, PendingRead read)
     {
         var count = 0;
-        var endBytes = Math.Min(read.Bytes + maxPageBytes, MaxResponseBytes);
+        var endBytes = Math.Min(read.Bytes + maxPageBytes, read.MaxBytes);
         foreach (var (key, stored) in snapshot.GetRange(read.Unread, RangePageServer.MaxEntries))
         {
             if (stored.Record.Exists)
                 read.Records.Add(new KeyedRecord(key, stored));
-            read.Bytes += Batching.SizeOf(key, stored.Record) + stored.Record.PackedDedupList.Length;
-            read.Bytes += stored.Record.Lock is null ? 0 : LockBytes;
+            read.Bytes += SizeOf(key, stored.Record);
             count++;
             if (count == RangePageServer.MaxEntries || read.Bytes >= endBytes)
                 return key;
@@ -150,6 +154,8 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
         public Action<SnapshotResponse> Respond => respond;
 
         public long DueMs { get; init; }
+
+        public int MaxBytes { get; init; }
 
         public KeyInterval Unread { get; set; } = request.Interval;
 

@@ -13,11 +13,17 @@ namespace Firecloud.Protocol.Streaming;
 
 /// <summary>The size and timing limits of a <see cref="RecordStream"/>.</summary>
 /// <param name="PageRecords">The maximum number of records that a member examines for the first page of a round.</param>
-/// <param name="RetryMs">The time after which a request is first repeated, in milliseconds.</param>
+/// <param name="RetryMs">The shortest time after which a request is repeated, in milliseconds.</param>
 /// <param name="TurnMs">
 /// The time after which the stream may switch between ascending and descending key order, in milliseconds.
 /// </param>
-internal sealed record StreamLimits(int PageRecords = 800, int RetryMs = 500, int TurnMs = 10_000);
+internal sealed record StreamLimits(int PageRecords = 800, int RetryMs = 500, int TurnMs = 10_000)
+{
+    /// <summary>
+    /// Gets a function that reads the clock of the ticks between two ticks, because they are too far apart to time a response.
+    /// </summary>
+    public Func<long> NowMs { get; init; } = () => 0;
+}
 
 /// <summary>Reads all records of a cell from a quorum of replicas, one key interval per round.</summary>
 /// <param name="configuration">The configuration. Pages of other epochs are ignored.</param>
@@ -38,8 +44,10 @@ internal sealed class RecordStream(
     /// <summary>The maximum number of rounds that have started and whose results have not been consumed.</summary>
     public const int MaxRounds = 8;
 
-    private const int MaxRetryFactor = 8;
     private const int MaxFollowingPages = 3;
+
+    // The number of rounds that may wait for the other members while the window is smaller than a page. Each can cost a page.
+    private const int MaxIncompleteRounds = 2;
 
     // The stream reads ahead if a lead page takes longer than this fraction of the retry time.
     private const double ReadAheadFraction = 0.04;
@@ -55,6 +63,7 @@ internal sealed class RecordStream(
 
     private readonly Queue<Round> _rounds = new(); // The rounds that have received their first page, oldest first.
     private readonly List<RangePage> _earlyPages = []; // Following pages that may have overtaken the current lead page.
+    private readonly BulkWindow _window = new();
     private Configuration? _epochConfiguration; // The current configuration, if the epoch has changed since the start.
     private RangeRound? _leadRead; // The request for the next round's first page, which sets that round's key interval.
     private KeyInterval? _unread = KeyInterval.All; // The key interval that no round has covered yet.
@@ -68,6 +77,11 @@ internal sealed class RecordStream(
     private long _totalRecords;
     private long _nowMs;
     private long _leadDelayMs;
+    private BulkAllowance _allowance; // The allowance of the current lead page and its following pages.
+    private long _leadBytes; // The size of those pages that have arrived.
+    private long _fullPageBytes = long.MaxValue; // The size at which a member last ended a page before its record limit.
+    private bool _isWindowSmall; // True if the window, apart from its probes, is smaller than a full page.
+    private bool _isMeasuring; // True if the current lead page must cross the network, to adapt the window.
     private int _roundsSinceDiscard;
     private bool _isReverse;
     private (long AtMs, (KeyTotals, long) Totals)? _lastTurn;
@@ -95,11 +109,7 @@ internal sealed class RecordStream(
     public MemberSet OmittedMembers { get; private set; }
 
     /// <summary>Gets a value indicating whether <see cref="TryTake"/> will return a batch of records.</summary>
-    /// <remarks>If some records lack a quorum, a round waits for the remaining members unless they time out.</remarks>
-    public bool HasRun =>
-        _rounds.TryPeek(out var round)
-        && IsSufficient(round.Pages.Counted)
-        && (GetAwaitedMembers(round) - _late - round.Pages.Responded).IsEmpty;
+    public bool HasRun => _rounds.TryPeek(out var round) && IsComplete(round);
 
     /// <summary>Gets a value indicating whether all records of the stream have been consumed.</summary>
     public bool IsDone => _unread is null && _rounds.Count == 0;
@@ -133,6 +143,7 @@ internal sealed class RecordStream(
 
     public void OnPage(RangePage page)
     {
+        ReadClock();
         _late = _late.Without(page.From);
         if (_rounds.FirstOrDefault(r => r.Pages.Request.Nonce == page.Nonce) is { } round)
             AddPage(round, page);
@@ -149,6 +160,7 @@ internal sealed class RecordStream(
         run = null;
         if (!HasRun)
             return false;
+        ReadClock();
         var (number, unread, lead, round) = _rounds.Dequeue();
         if (!round.HasQuorum)
             OmittedMembers |= configuration.Votes.AllMembers - round.Counted;
@@ -173,9 +185,16 @@ internal sealed class RecordStream(
             _unread = unread.After(interval, isReverse);
         }
         // Start later rounds at the member with the most records, so that the other members can cover the same interval in one
-        // page. On a tie, prefer the local member, which saves a network transfer.
+        // page. On a tie, prefer the local member, which saves a network transfer. If its records are outdated, however,
+        // every other member would send its own page.
         var longest = pages.MaxBy(p =>
-            (p.HasMore, p.Entries.Count + p.SkippedRecords, p.From == self, p.From != _slowLead, p.From == _lead)
+            (
+                p.HasMore,
+                p.Entries.Count + p.SkippedRecords,
+                (p.From == self) == MayLeadLocally,
+                p.From != _slowLead,
+                p.From == _lead
+            )
         );
         _lead = longest!.From;
         _examinedRecords += longest.Entries.Count + longest.SkippedRecords;
@@ -185,6 +204,8 @@ internal sealed class RecordStream(
         SendRequests();
         return true;
     }
+
+    private void ReadClock() => _nowMs = Math.Max(_nowMs, limits.NowMs());
 
     private void AddPage(Round round, RangePage page)
     {
@@ -199,6 +220,10 @@ internal sealed class RecordStream(
                 _agreeing = _agreeing.Without(member);
         }
     }
+
+    // If some records lack a quorum, a round waits for the remaining members unless they time out.
+    private bool IsComplete(Round round) =>
+        IsSufficient(round.Pages.Counted) && (GetAwaitedMembers(round) - _late - round.Pages.Responded).IsEmpty;
 
     private bool HasAgreed(Round round) => configuration.Votes.IsQuorum(round.Agreeing);
 
@@ -243,8 +268,21 @@ internal sealed class RecordStream(
         // The lead has already read the following page, so its round keeps the number of the round that requested it.
         _leadRead = request.GetFollowing(lead) is { } following ? CreateRound(following) : null;
         _leadRead?.Selected = [lead.From];
+        Measure(request, lead);
         _unread = request.Interval.After(interval, request.IsReverse);
         ChooseDirection((lead.Totals, lead.StoredRecords));
+    }
+
+    private void Measure(RangePageRequest request, RangePage lead)
+    {
+        var records = lead.Entries.Count + lead.SkippedRecords;
+        var bytes = lead.Entries.Sum(entry => (long)Batching.SizeOf(entry.Key, entry.Record!));
+        _window.CountRecords(records, bytes);
+        _leadBytes += bytes;
+        if (lead.HasMore && records < request.MaxRecords)
+            _fullPageBytes = Math.Max(bytes, BulkWindow.MinBytes);
+        if (_leadRead is null && (lead.From != self || _isMeasuring))
+            _window.OnResponse(_allowance, _leadBytes, _nowMs);
     }
 
     // Clients can append keys faster than a throttled stream reads them, so a forward scan might never end. A reverse scan
@@ -268,40 +306,49 @@ internal sealed class RecordStream(
             CheckTimeout(round.Pages);
             Send(round.Pages, GetAskedMembers(round) - round.Pages.Counted);
         }
-        var hasCapacity = _leadRead is not null || _rounds.Count + GetReadAhead() < MaxRounds;
+        var hasCapacity = _leadRead is not null || CanStartRound();
         if (_unread is not null && hasCapacity)
             RequestLeadPage(_unread);
     }
 
+    private bool CanStartRound() =>
+        _rounds.Count + GetReadAhead() < MaxRounds
+        && !(_isWindowSmall && _rounds.Count(round => !IsComplete(round)) >= MaxIncompleteRounds);
+
     private void RequestLeadPage(KeyInterval interval)
     {
-        if (_leadRead is null)
-        {
-            StartedRounds++;
-            var request = new RangePageRequest(
-                self,
-                ++_nonce,
-                interval,
-                _isReverse,
-                limits.PageRecords,
-                RangePageContent.Records
-            );
-            _leadRead = CreateRound(
-                request with
-                {
-                    Reader = reader,
-                    SkippedShards = SkippedShards,
-                    FollowingPages = GetReadAhead(),
-                }
-            );
-            _leadDelayMs = 0;
-        }
+        _leadRead ??= StartLeadRead(interval);
         CheckTimeout(_leadRead);
         var punctual = _members - _late;
+        if (_isMeasuring && !punctual.Without(self).IsEmpty)
+            punctual = punctual.Without(self);
         if (punctual.IsEmpty)
             Send(_leadRead, _members);
         else if ((_leadRead.Selected & _members).IsEmpty)
             Send(_leadRead, [punctual.Contains(_lead ?? self) ? _lead ?? self : punctual.Last()]);
+    }
+
+    // The window also limits a local lead page, because the other members respond with their own pages if they differ.
+    private RangeRound StartLeadRead(KeyInterval interval)
+    {
+        StartedRounds++;
+        _allowance = _window.GetAllowance(_nowMs);
+        var fullPages = Math.Max((double)_allowance.Records / limits.PageRecords, (double)_allowance.Bytes / _fullPageBytes);
+        var pages = (int)Math.Min(Math.Ceiling(fullPages), Math.Min(1 + GetReadAhead(), _allowance.Records));
+        var records = Math.Min(_allowance.Records / pages, limits.PageRecords);
+        if (!_allowance.IsProbe)
+            _isWindowSmall = fullPages < 1;
+        _isMeasuring = fullPages < 1 && (_allowance.IsProbe || _window.IsGrowing);
+        _leadBytes = 0;
+        _leadDelayMs = 0;
+        return CreateRound(
+            new RangePageRequest(self, ++_nonce, interval, _isReverse, records, RangePageContent.Records)
+            {
+                Reader = reader,
+                SkippedShards = SkippedShards,
+                FollowingPages = pages - 1,
+            }
+        );
     }
 
     // Reading ahead hides a long round trip, but is wasted while members with different records cause rounds to be discarded.
@@ -309,7 +356,11 @@ internal sealed class RecordStream(
         _leadDelayMs > ReadAheadFraction * limits.RetryMs ? Math.Min(MaxFollowingPages, _roundsSinceDiscard / 2) : 0;
 
     private RangeRound CreateRound(RangePageRequest request) =>
-        new(request, _epochConfiguration ?? configuration, rules) { StartedMs = _nowMs, RetryAtMs = _nowMs + limits.RetryMs };
+        new(request, _epochConfiguration ?? configuration, rules)
+        {
+            StartedMs = _nowMs,
+            RetryAtMs = _nowMs + _window.GetTimeoutMs(limits.RetryMs),
+        };
 
     // A retry keeps the nonce, because a slow member's page could otherwise always arrive too late.
     private void CheckTimeout(RangeRound round)
@@ -318,7 +369,7 @@ internal sealed class RecordStream(
             return;
         _late |= round.Selected - round.Responded;
         round.Selected = [];
-        round.RetryAtMs = _nowMs + Math.Min(_nowMs - round.StartedMs, MaxRetryFactor * limits.RetryMs);
+        round.RetryAtMs = _nowMs + Math.Min(_nowMs - round.StartedMs, BulkWindow.MaxTimeoutFactor * limits.RetryMs);
     }
 
     private void Send(RangeRound round, MemberSet members)

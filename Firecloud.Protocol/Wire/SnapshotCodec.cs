@@ -14,7 +14,7 @@ internal static class SnapshotCodec
     {
         writer.WriteByte((byte)request.Step);
         writer.WriteFixed64(request.Id);
-        writer.WriteInt32(request.PauseMs);
+        writer.WriteInt32(request.Limit);
         RangeCodec.Write(writer, request.Interval);
         writer.WriteFixed64(request.ClusterId);
     }

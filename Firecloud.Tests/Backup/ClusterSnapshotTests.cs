@@ -4,6 +4,7 @@ using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
+using Firecloud.Tests.Protocol;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
@@ -69,6 +70,18 @@ public sealed class ClusterSnapshotTests
         Assert.InRange(store.GetSize().SizeBytes, 1_000_000, store.LimitBytes);
     }
 
+    [Fact]
+    public void Snapshot_is_read_over_a_slow_link_in_pages_that_keep_its_queue_short()
+    {
+        using var store = new MemoryRecordStore(StoreFixture.Shards, 1);
+        Write(store, 2000, 1, new string('a', 1000));
+        var link = new SlowLink(mbitPerSecond: 10) { DelayMs = 1 };
+
+        Assert.Equal(2000, Save(store, msPerRound: 0, link: link)!.Count);
+
+        Assert.InRange(link.LongestQueueMs, 15, 40);
+    }
+
     private static MemoryRecordStore CreateNearlyFullStore()
     {
         var store = new MemoryRecordStore(StoreFixture.Shards, 1)
@@ -114,9 +127,10 @@ public sealed class ClusterSnapshotTests
     }
 
     // Returns the first byte of each value, or null if the snapshot fails.
-    private static List<byte>? Save(MemoryRecordStore store, int msPerRound, Action? onResumed = null)
+    private static List<byte>? Save(MemoryRecordStore store, int msPerRound, Action? onResumed = null, SlowLink? link = null)
     {
-        var (server, snapshot) = (new SnapshotServer(store, maxPageBytes: 1), new ClusterSnapshot(1, OneNode, default));
+        var server = new SnapshotServer(store, maxPageBytes: link is null ? 1 : 1 << 20);
+        var snapshot = new ClusterSnapshot(1, OneNode, default);
         var (saved, nowMs) = (new List<byte>(), 0L);
         foreach (var round in snapshot.Take(100).Concat(snapshot.Read((_, record) => saved.Add(record.Value![0]))))
         {
@@ -125,6 +139,11 @@ public sealed class ClusterSnapshotTests
             server.Handle(round.Request, state, nowMs, response => round.Responses = [response]);
             while (server.HasWork)
                 server.Step();
+            if (link is not null)
+            {
+                round.ElapsedMs = link.Send(nowMs, Codec.AnyCluster.Encode(round.Responses[0]!).Length) - nowMs;
+                nowMs += round.ElapsedMs;
+            }
             if (round.Request.Step == SnapshotStep.Resume)
                 onResumed?.Invoke();
         }

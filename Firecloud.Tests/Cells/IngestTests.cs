@@ -6,6 +6,7 @@ using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Streaming;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
+using Firecloud.Tests.Protocol;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using static Firecloud.Tests.Cells.SampleMaps;
@@ -179,35 +180,68 @@ public sealed class IngestTests
     [Fact]
     public void Source_cell_limits_messages_in_flight_and_waits_for_the_slowest_replica_only_while_it_responds()
     {
-        foreach (var key in GetKeys(MovedShard).Take(500))
+        foreach (var key in GetKeys(MovedShard).Take(1000))
             StoreFixture.Put(_store, key, new() { Version = Value.Version, Value = new byte[10_000] });
         var copy = StartSource(new Placement(0, Sealed));
         var outbox = copy.Ingests!.Outbox;
+        for (var roundTrip = 0; roundTrip < 8; roundTrip++)
+            Acknowledge(All);
         Assert.InRange(outbox.Count, 2, IngestQueue.MaxLength);
         Assert.All(outbox, sent => Assert.InRange(Codec.AnyCluster.Encode(sent.Ingest).Length, 1, IngestSender.MaxIngestBytes));
 
-        AcknowledgeWithoutMember3();
+        Acknowledge(All.Without(3));
         copy.OnTick(IngestSender.StragglerTimeoutMs - 1, All);
         Assert.NotEmpty(outbox);
         Assert.All(outbox, sent => Assert.Equal([GetMembers(cell: 1)[3]], sent.To));
 
         copy.OnTick(IngestSender.StragglerTimeoutMs, All);
-        AcknowledgeWithoutMember3();
+        Acknowledge(All.Without(3));
         Assert.Equal(3, outbox[^1].To.Length);
 
         copy.OnIngestAck(CreateAck(3, outbox[0].Ingest));
-        AcknowledgeWithoutMember3();
+        Acknowledge(All.Without(3));
         Assert.False(copy.Ingests.HasCapacity);
         Assert.All(outbox, sent => Assert.Equal(4, sent.To.Length));
 
-        void AcknowledgeWithoutMember3()
+        void Acknowledge(MemberSet members)
         {
             var sent = outbox.ToArray();
             outbox.Clear();
-            foreach (var ack in sent.SelectMany(item => All.Without(3).Select(member => CreateAck(member, item.Ingest))))
+            foreach (var ack in sent.SelectMany(item => members.Select(member => CreateAck(member, item.Ingest))))
                 copy.OnIngestAck(ack);
             ServePages(copy, Sealed.ToRecord(0, MoveEpoch));
         }
+    }
+
+    [Theory, InlineData(2, 100), InlineData(20, 50)]
+    public void Source_cell_uses_most_of_a_slow_link_with_a_short_queue_and_sends_each_record_once(int mbit, int maxQueueMs)
+    {
+        const int Count = 1000;
+        foreach (var key in GetKeys(MovedShard).Take(Count))
+            StoreFixture.Put(_store, key, new() { Version = Value.Version, Value = new byte[500] });
+        var copy = StartSource(new Placement(0, Sealed));
+        var link = new SlowLink(mbit) { DelayMs = 1 };
+        var acks = new Queue<(long ArrivalMs, IngestAck Ack)>();
+        var sentRecords = 0;
+
+        for (var nowMs = 0; !copy.IsDone; nowMs++)
+        {
+            Assert.InRange(nowMs, 0, 100 + 1.2 * link.GetTransferMs(link.SentBytes));
+            copy.OnTick(nowMs, All);
+            while (acks.TryPeek(out var next) && next.ArrivalMs <= nowMs)
+                copy.OnIngestAck(acks.Dequeue().Ack);
+            ServePages(copy, Sealed.ToRecord(0, MoveEpoch));
+            foreach (var (receivers, ingest) in copy.Ingests!.Outbox)
+            {
+                sentRecords += ingest.Records.Count * receivers.Length;
+                foreach (var member in receivers.Select(receiver => GetMembers(cell: 1).ToList().IndexOf(receiver)))
+                    acks.Enqueue((link.Send(nowMs, Codec.AnyCluster.Encode(ingest).Length), CreateAck(member, ingest)));
+            }
+            copy.Ingests.Outbox.Clear();
+        }
+
+        Assert.Equal(4 * Count, sentRecords);
+        Assert.InRange(link.LongestQueueMs, 0, maxQueueMs);
     }
 
     [Fact]

@@ -42,6 +42,13 @@ public sealed class BulkOperationTests
     }
 
     [Fact]
+    public async Task BulkWriter_keeps_its_batches_short_on_a_slow_link()
+    {
+        await CreateWriter(getLatencyMs: count => 1 + (10 * count)).RunAsync(CreatePuts(1000, valueLength: 1000));
+        Assert.InRange(_batches.Average(batch => batch.Count), 2, 6);
+    }
+
+    [Fact]
     public async Task BulkWriter_keeps_its_batches_small_while_they_are_throttled()
     {
         await CreateWriter(_ => OperationResult.Applied with { Backpressure = Task.CompletedTask }).RunAsync(CreatePuts(3000));

@@ -12,21 +12,28 @@ namespace Firecloud.Tests.Protocol;
 /// <summary>Four replicas without coordinators, which exchange encoded messages in steps. The tests observe member 3.</summary>
 internal sealed class ReplicaGroup
 {
-    private const int StepMs = 10;
-
     private readonly Configuration _configuration;
     private readonly ReplicaLimits _limits;
     private readonly Random _random = new(7);
     private readonly Replica[] _replicas = new Replica[4];
     private readonly CountingStore[] _counters;
+    private readonly PriorityQueue<(int Member, object Message), (long ArrivalMs, int Number)> _inTransit = new();
+    private int _sentCount;
+    private int _stepMs = 10;
     private long _nowMs;
 
-    public ReplicaGroup(int shards = 1, int pageRecords = 20, int frameSize = 16 << 10, bool countsReads = false)
+    public ReplicaGroup(
+        int shards = 1,
+        int pageRecords = 20,
+        int frameSize = 16 << 10,
+        bool countsReads = false,
+        int turnMs = 100
+    )
     {
         _configuration = Make.Configuration(shards: shards);
         _limits = new(frameSize, new AntiEntropyLimits(1000, 60, 16 << 10))
         {
-            Stream = new StreamLimits(pageRecords, TurnMs: 100),
+            Stream = new StreamLimits(pageRecords, TurnMs: turnMs),
         };
         Stores = [.. _replicas.Select(_ => new MemoryRecordStore(shards, 4) { Identity = new(1) { ClusterId = 1 } })];
         _counters = countsReads ? [.. Stores.Select(CountingStore.Wrap)] : [];
@@ -49,6 +56,9 @@ internal sealed class ReplicaGroup
 
     /// <summary>Gets or sets the one-way delay of a network that also reorders messages, in milliseconds.</summary>
     public int SlowExchangeMs { get; set; }
+
+    /// <summary>Gets the uplink of each member, or none if the links are unlimited.</summary>
+    public SlowLink[] Uplinks { get; private set; } = [];
 
     /// <summary>Gets the pages of records that were sent to member 3.</summary>
     public List<RangePage> Pages { get; } = [];
@@ -128,6 +138,12 @@ internal sealed class ReplicaGroup
         RunUntil(() => Observed.Epoch == next.Epoch);
     }
 
+    public void LimitUplinks(int mbitPerSecond, int delayMs = 0)
+    {
+        Uplinks = [.. _replicas.Select(_ => new SlowLink(mbitPerSecond) { DelayMs = delayMs })];
+        _stepMs = 1;
+    }
+
     public Recovery StartRecovery()
     {
         Stores[3].Identity = new StoreIdentity(2);
@@ -157,18 +173,18 @@ internal sealed class ReplicaGroup
 
     private void Step()
     {
-        _nowMs += Math.Max(StepMs, SlowExchangeMs);
+        _nowMs += Math.Max(_stepMs, SlowExchangeMs);
         CountReads(() => Observed.OnTick(_nowMs, wallMs: 0));
         foreach (var member in Recovering)
             Observed.TryHandle(new IncarnationRequest(member, Nonce: 1));
-        var sent = new List<ReplicaMessage>();
-        foreach (var replica in _replicas)
+        var sent = new List<(int From, ReplicaReceiver To, int Member, object Message)>();
+        foreach (var (from, replica) in _replicas.Index())
         {
             while (replica.HasOutput)
             {
                 ReplicaOutput output = null!;
                 CountReads(() => output = replica.Flush());
-                sent.AddRange([.. output.Immediate, .. output.AfterSync]);
+                sent.AddRange(output.Immediate.Concat(output.AfterSync).Select(m => (from, m.To, m.Member, m.Message)));
                 if (output.MustSync)
                     replica.OnSynced();
             }
@@ -178,8 +194,18 @@ internal sealed class ReplicaGroup
         Reported.AddRange(sent.Select(m => m.Message).OfType<RefreshRequest>().SelectMany(request => request.TooOld));
         Agreements.AddRange(sent.Select(m => m.Message).OfType<AgreementResponse>());
         var codec = new Codec(4, _configuration.Shards);
-        foreach (var (_, member, message) in sent.Where(m => m.To == ReplicaReceiver.Replica && !Unresponsive.Contains(m.Member)))
-            CountReads(() => Deliver(_replicas[member], codec.Decode(codec.Encode(message))));
+        sent.RemoveAll(m => m.To != ReplicaReceiver.Replica || Unresponsive.Contains(m.Member));
+        foreach (var (from, _, member, message) in sent)
+        {
+            var frame = codec.Encode(message);
+            var arrivalMs = Uplinks.Length == 0 || from == member ? _nowMs : Uplinks[from].Send(_nowMs, frame.Length);
+            _inTransit.Enqueue((member, codec.Decode(frame)), (arrivalMs, _sentCount++));
+        }
+        while (_inTransit.TryPeek(out var next, out var due) && due.ArrivalMs <= _nowMs)
+        {
+            _inTransit.Dequeue();
+            CountReads(() => Deliver(_replicas[next.Member], next.Message));
+        }
     }
 
     private void CountReads(Action step)

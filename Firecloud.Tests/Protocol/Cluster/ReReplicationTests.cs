@@ -75,7 +75,10 @@ public class ReReplicationTests
         Serve(reReplication);
 
         while (completed < reReplication.Gets.Count)
+        {
             reReplication.Gets[completed++].Complete(new OperationResult(ResultKind.Done));
+            Serve(reReplication);
+        }
 
         Assert.Equal((1000, true), (completed, reReplication.IsDone));
         Assert.InRange(reported, 1, 20);

@@ -152,7 +152,8 @@ public class RecoveryTests
         var recovery = _group.StartRecovery();
         _group.Observed.DiskSpace = new DiskSpaceStatus(true, false, 0);
         _group.RunFor(5000);
-        Assert.Equal(2 * RecordStream.MaxRounds, _group.Pages.Sum(page => page.Entries.Count));
+        // The first page has one record, and each further one has two.
+        Assert.Equal(2 * RecordStream.MaxRounds - 1, _group.Pages.Sum(page => page.Entries.Count));
         _group.Observed.DiskSpace = DiskSpaceStatus.NoDisk;
         Finish(recovery);
     }

@@ -54,10 +54,10 @@ public class RepairPassTests
     public void Repair_pass_stores_a_value_without_a_quorum_as_unaccepted_and_only_above_the_purge_watermark()
     {
         _group.Put([0, 1, 2], Enumerable.Range(10, 1000), sequence: 2);
-        _group.Put([1], [1], sequence: 2);
+        _group.Put([1], [0], sequence: 2);
         _group.DeleteAndPurge([0, 2, 3], 2, sequence: 3);
         RunPass();
-        Assert.True(_group.Get(1).IsUnaccepted);
+        Assert.True(_group.Get(0).IsUnaccepted);
         Assert.False(_group.Get(2).Record.Exists);
     }
 
@@ -78,12 +78,12 @@ public class RepairPassTests
     {
         _group.Put([0, 1, 2], Enumerable.Range(10, 1000), sequence: 2);
         _group.Put([0, 1, 2], [2], sequence: 2, value: null);
-        _group.Put([1], [1], sequence: 2);
+        _group.Put([1], [0], sequence: 2);
         PromiseHigherBallot();
         RunPass();
         Assert.Equal(1001, AntiEntropy.CopiedRecords);
-        Assert.Equal(1ul, _group.Get(1).Record.Version.Sequence);
-        Assert.Equal([ReplicaGroup.KeyOf(1)], _group.Reported.Distinct());
+        Assert.Equal(1ul, _group.Get(0).Record.Version.Sequence);
+        Assert.Equal([ReplicaGroup.KeyOf(0)], _group.Reported.Distinct());
     }
 
     [Theory]
