@@ -491,10 +491,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         var now = NowMs;
         var peers = PeerDirectory.For(Context.System);
-        peers.IsOverloaded = _overload.Update(HasQuorum && _coordinator.HasBacklog, now);
+        _coordinator.OnLinkDelays(_node.GetLinkDelays(), now);
+        var hasBacklog = _coordinator.HasBacklog || _coordinator.IsUplinkFull;
+        peers.IsOverloaded = _overload.Update(HasQuorum && hasBacklog, now);
         _coordinator.Gateway.TimeoutMultiplier = peers.TimeoutMultiplier;
         _coordinator.IsPageCollectorBehind = _node.IsPageCollectorBehind;
-        _coordinator.Proposer.OnCongested(_node.CongestedMembers, now);
         _coordinator.OnTick(now);
         _otherCells.Links.OnTick(now);
         _authorizer.WriteAudit?.OnTick(now);

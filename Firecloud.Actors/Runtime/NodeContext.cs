@@ -5,6 +5,7 @@ using Firecloud.Actors.Access;
 using Firecloud.Actors.Load;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Health;
@@ -397,16 +398,18 @@ internal sealed class NodeContext
         set => _shared.GetControlPlaneStatus = value;
     }
 
-    /// <summary>Gets the members whose outgoing transport queues are so long that their responses may be late.</summary>
-    public MemberSet CongestedMembers
+    /// <summary>Returns the state of the transport's send queues to the members.</summary>
+    public LinkDelays GetLinkDelays()
     {
-        get
+        var congested = MemberSet.Empty;
+        var delaysMs = new long[Votes.MaxMembers];
+        for (var member = 0; member < Peers.Count; member++)
         {
-            var members = MemberSet.Empty;
-            for (var member = 0; member < Peers.Count; member++)
-                members = Peers[member].IsCongested() ? members.With(member) : members;
-            return members;
+            if (Peers[member].IsCongested())
+                congested = congested.With(member);
+            delaysMs[member] = (Peers[member].Replica as FrameRef)?.ForegroundDelayMs ?? 0;
         }
+        return new LinkDelays(congested, delaysMs);
     }
 
     public Frame Encode(object message) => new(_codec.Encode(message, ClusterId)) { MayBeOvertaken = MayBeOvertaken(message) };

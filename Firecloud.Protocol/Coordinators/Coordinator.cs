@@ -5,6 +5,7 @@
 // Inputs only add messages to outboxes. The hosting actor calls Flush after each batch of inputs and sends the result. This
 // combines messages into few frames under load, and lets an idle node respond without waiting for a timer.
 using Firecloud.Protocol.Coordinators.Origins;
+using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Coordinators.Shards;
 using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Fairness;
@@ -60,6 +61,7 @@ internal sealed class Coordinator
     private readonly ClientRequestQueue _clientRequests;
     private readonly LockResolver _resolver;
     private readonly PullTable _pulls;
+    private readonly Uplink _uplink = new();
     private Configuration _configuration;
     private ProposerContext _context;
     private Admission _admission;
@@ -397,6 +399,7 @@ internal sealed class Coordinator
     public void Wake(long nowMs)
     {
         Gateway.Wake(nowMs);
+        _clientRequests.Wake(nowMs);
         _limits.Gateway.Pacer?.NowMs = nowMs;
         if (nowMs > _lastInputMs && nowMs - _lastInputMs > _limits.TickMs + (PauseThresholdMs * Gateway.TimeoutMultiplier))
             Proposer.StepDownAll();
@@ -430,6 +433,20 @@ internal sealed class Coordinator
         || _limits.Gateway.Pacer is { IsPausing: true }
         || Proposer.Outbox.ToAll.Count > 0
         || Array.Exists(Gateway.Outbox, requests => requests.Count > 0);
+
+    /// <inheritdoc cref="Uplink.IsFull"/>
+    public bool IsUplinkFull => _uplink.IsFull;
+
+    /// <summary>Postpones the timeouts of messages that may wait in a send queue. Call this method before each tick.</summary>
+    /// <param name="links">The state of the links to the members.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    public void OnLinkDelays(LinkDelays links, long nowMs)
+    {
+        _uplink.Update(links, (_context.Reachability.Responsive - _view.Demoted).Without(_self), nowMs);
+        var delayed = _uplink.IsFull || _uplink.HoldsWrites ? _configuration.Votes.AllMembers : links.Congested;
+        Gateway.CongestedMembers = delayed;
+        Proposer.OnCongested(delayed, nowMs);
+    }
 
     /// <summary>Advances the clock and handles timeouts and retransmissions.</summary>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
@@ -489,7 +506,7 @@ internal sealed class Coordinator
         RunLocally();
         // No request starts from here on, so that one Confirm call covers all reads of the batch.
         Proposer.Flush();
-        var writes = Proposer.Outbox.TakeToAll(_context.NowMs);
+        var writes = _uplink.HoldsWrites ? [] : _context.LargeAccepts.SendFirst(Proposer.Outbox.TakeToAll(_context.NowMs));
         _context.ContendedKeys.Extend(writes); // Only the last write of a key in the batch needs the extended list.
         SendToReplicas(_context.DelayedAccepts.Add(writes, _context.NowMs), writes);
         var (otherMembers, delayed) = _context.DelayedAccepts.TakeDue(_context.NowMs);
@@ -579,7 +596,7 @@ internal sealed class Coordinator
             owner = _configuration.GetPreferredOwner(responsive);
         if (owner < 0 || !responsive.Contains(owner))
         {
-            _clientRequests.Release(remote);
+            _clientRequests.Release(remote, isDone: reply.Status == ReplyStatus.Done);
             if (reply.Status != ReplyStatus.Waiting)
                 RemoteRequestEnded?.Invoke(remote, reply);
             QueueReply(remote.Gateway, reply);

@@ -220,11 +220,16 @@ internal sealed class Proposer
     {
         Context.DeferredReplies.Flush();
         Calls.HedgedReads.HedgeOverdue(Context.NowMs);
+        Context.LargeAccepts.SendDue();
         Context.Cache.Evict();
     }
 
     /// <inheritdoc cref="QuorumCallTable.OnCongested"/>
-    public void OnCongested(MemberSet members, long nowMs) => Calls.OnCongested(members, nowMs);
+    public void OnCongested(MemberSet members, long nowMs)
+    {
+        Calls.OnCongested(members, nowMs);
+        Context.LargeAccepts.OnCongested(members);
+    }
 
     /// <summary>
     /// Advances the clock and retransmits the calls whose responses are overdue. Quorum reads that have timed out without
@@ -373,6 +378,7 @@ internal sealed class Proposer
 
     private void OnResponse(int from, CrashVector crashVector, in ReplicaResponseItem item)
     {
+        Calls.CatchUp.OnResponse(item.CallId, Context.NowMs);
         // Acknowledge the batch even if the response is a rejection or belongs to an abandoned call. Otherwise, the batch would
         // still count as in flight and would delay the next one.
         var isKnown = Calls.TryGetValue(item.CallId, out var call);
@@ -533,7 +539,8 @@ internal sealed class Proposer
     {
         if (!Reachability.HasQuorum)
             return ReplyStatus.NoQuorum;
-        if (Calls.IsFull)
+        var isLarge = request.Operation.Value is { Length: >= SizeLimits.LargeWriteBytes };
+        if (Calls.IsFull || (isLarge && Context.LargeAccepts.IsBusy))
             return ReplyStatus.Busy;
         return Context.Reserve.GetRejectionReason(request);
     }

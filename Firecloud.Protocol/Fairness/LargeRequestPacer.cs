@@ -56,7 +56,7 @@ internal sealed class LargeRequestPacer(Contention contention)
         }
         else if (!LockNames.IsLockKey(request.Key.Span)) // The wait for a named lock is not caused by heavy work.
         {
-            contention.OnCompleted(request.Flow, NowMs - request.Charge.StartedMs, NowMs);
+            contention.OnCompleted(request.Flow, NowMs - request.Charge.Transfer.StartedMs, NowMs);
         }
     }
 }

@@ -22,11 +22,11 @@ internal interface IScheduledRequest
 }
 
 /// <summary>The capacity that a started request holds. The default value holds none.</summary>
-/// <param name="Bytes">The estimated number of bytes that the request moves.</param>
+/// <param name="Bytes">The estimated number of bytes that the request moves, or the minimum charge if that is more.</param>
 /// <param name="IsFromReserve">True if the bytes count towards the principal's reserve instead of the shared window.</param>
 /// <param name="Size">The result of <see cref="PendingValueSizes.Add"/>, which a waiting request also has.</param>
-/// <param name="StartedMs">The start time of the request, on the pacer's clock.</param>
-internal readonly record struct Charge(int Bytes, bool IsFromReserve, PendingSize Size, long StartedMs = 0);
+/// <param name="Transfer">The result of <see cref="TransferWindow.Start"/>.</param>
+internal readonly record struct Charge(int Bytes, bool IsFromReserve, PendingSize Size, StartedTransfer Transfer = default);
 
 /// <summary>Limits the bytes of the requests in flight, and shares that capacity fairly among principals.</summary>
 /// <typeparam name="T">The type of the requests.</typeparam>
@@ -37,14 +37,17 @@ internal readonly record struct Charge(int Bytes, bool IsFromReserve, PendingSiz
 /// </param>
 /// <param name="largeValues">The sizes of the stored values, or null if this process stores none.</param>
 /// <param name="pacer">The pacer for large requests, or null if they are not paced.</param>
+/// <param name="transfers">The smaller window that follows the throughput, or null if only the fixed window applies.</param>
 internal sealed class RequestScheduler<T>(
     long windowBytes,
     long reserveBytes,
     LargeValueSizes? largeValues,
-    LargeRequestPacer? pacer = null
+    LargeRequestPacer? pacer = null,
+    TransferWindow? transfers = null
 )
     where T : class, IScheduledRequest
 {
+    private readonly TransferWindow _transfers = transfers ?? new(minBytes: long.MaxValue, targetMs: 0);
     private readonly FairQueue<(T Request, int Bytes)> _waiting = new();
     private readonly PendingValueSizes _pendingSizes = new();
     private readonly Dictionary<Key, int> _waitingByKey = [];
@@ -57,16 +60,38 @@ internal sealed class RequestScheduler<T>(
     private long _windowUsedBytes;
     private long _totalReservedBytes;
 
+    /// <inheritdoc cref="TransferWindow.NowMs"/>
+    public long NowMs
+    {
+        get => _transfers.NowMs;
+        set => _transfers.NowMs = value;
+    }
+
     public int WaitingCount => _waiting.Count;
 
     /// <summary>Gets a value indicating whether no request is in flight or waiting.</summary>
     public bool IsIdle => _windowUsedBytes == 0 && _reservedBytes.Count == 0 && _waiting.Count == 0 && _pendingSizes.IsEmpty;
 
     /// <summary>
+    /// Gets a value indicating whether requests are waiting. Requests that only the transfer window holds back do not count,
+    /// because the failure of a member fills that small window before the failure is detected.
+    /// </summary>
+    public bool HasBacklog => _waiting.Count > 0 && (!_transfers.IsFull || _windowUsedBytes + _waiting.Cost > windowBytes);
+
+    /// <summary>Gets a value indicating whether the throughput keeps the bytes in flight below the fixed window.</summary>
+    public bool IsThroughputLimited => _transfers.IsFull && _transfers.Bytes < windowBytes;
+
+    private bool IsFull => _windowUsedBytes >= windowBytes || _transfers.IsFull;
+
+    /// <summary>
     /// Returns true if a principal accounts for less than an eighth of the queued requests' total cost. A full queue still
     /// accepts the requests of such a principal, because others have filled it.
     /// </summary>
     public bool HasSmallShare(string principal) => _waiting.GetCost(principal) * 8 < _waiting.Cost;
+
+    /// <inheritdoc cref="TransferWindow.EstimateMs"/>
+    public long EstimateMs(T request) =>
+        _transfers.EstimateMs(request.Operation.SizeInBytes, isStarted: request.Charge.Transfer.Bytes > 0);
 
     /// <summary>Charges a new request if it may start immediately.</summary>
     /// <param name="request">The request.</param>
@@ -78,21 +103,25 @@ internal sealed class RequestScheduler<T>(
     /// <returns>False if the request must be passed to <see cref="Enqueue"/> or refused.</returns>
     public bool TryStart(T request, bool cannotWait = false)
     {
-        var bytes = EstimateBytes(request);
+        var transferBytes = EstimateBytes(request);
+        var bytes = GetCharge(transferBytes);
         if (_waiting.Count == 0 && HasCapacityFor(request, bytes))
         {
-            ChargeWindow(request, bytes, Track(request));
+            ChargeWindow(request, transferBytes, Track(request));
             return true;
         }
         var reservedBytes = _reservedBytes.GetValueOrDefault(request.Flow.Principal);
         var mayOverdraw = cannotWait && reservedBytes < reserveBytes && _totalReservedBytes / 2 < windowBytes;
+        // On a slow link, only small requests may use the reserve, because it could exceed the window.
+        var isTooSlow = _transfers.IsFull && bytes > Math.Max(_minChargeBytes, _transfers.Bytes / 32);
+        var fitsReserve = reservedBytes + bytes <= reserveBytes && !isTooSlow;
         // A request must not overtake an earlier one for the same key, which may be an earlier attempt of the same request.
-        if ((reservedBytes + bytes > reserveBytes && !mayOverdraw) || _waitingByKey.ContainsKey(request.Key))
+        if ((!fitsReserve && !mayOverdraw) || _waitingByKey.ContainsKey(request.Key))
             return false;
         _reservedBytes[request.Flow.Principal] = reservedBytes + bytes;
         _totalReservedBytes += bytes;
         pacer?.OnStarted(request.Flow, bytes);
-        request.Charge = new Charge(bytes, IsFromReserve: true, Track(request), pacer?.NowMs ?? 0);
+        request.Charge = new Charge(bytes, IsFromReserve: true, Track(request), _transfers.Start(transferBytes));
         return true;
     }
 
@@ -103,9 +132,9 @@ internal sealed class RequestScheduler<T>(
     {
         var bytes = EstimateBytes(request);
         if (isUrgent)
-            _waiting.EnqueueFirst(request.Flow.Principal, (request, bytes), bytes);
+            _waiting.EnqueueFirst(request.Flow.Principal, (request, bytes), GetCharge(bytes));
         else
-            _waiting.Enqueue(request.Flow, (request, bytes), bytes);
+            _waiting.Enqueue(request.Flow, (request, bytes), GetCharge(bytes));
         request.Charge = new Charge(0, IsFromReserve: false, Track(request));
         CollectionsMarshal.GetValueRefOrAddDefault(_waitingByKey, request.Key, out _)++;
     }
@@ -114,7 +143,7 @@ internal sealed class RequestScheduler<T>(
     public bool TryStartNext([NotNullWhen(true)] out T? request)
     {
         request = null;
-        if (_waiting.Count == 0 || _windowUsedBytes >= windowBytes)
+        if (_waiting.Count == 0 || IsFull)
             return false;
         // The value may have grown while the request waited. The first estimate remains the minimum, because the local store may
         // not have received a write that has completed since then.
@@ -143,11 +172,14 @@ internal sealed class RequestScheduler<T>(
     }
 
     /// <summary>Releases the capacity that a request holds, if it holds any.</summary>
-    public void Release(T request)
+    /// <param name="request">The request.</param>
+    /// <param name="isDone">True if the request has completed.</param>
+    public void Release(T request, bool isDone = false)
     {
-        var (bytes, isFromReserve, _, _) = request.Charge;
+        var (bytes, isFromReserve, _, transfer) = request.Charge;
         if (bytes == 0)
             return;
+        _transfers.End(transfer, isDone);
         pacer?.OnEnded(request);
         Untrack(request);
         if (!isFromReserve)
@@ -160,8 +192,17 @@ internal sealed class RequestScheduler<T>(
             _reservedBytes.Remove(request.Flow.Principal);
     }
 
-    private bool HasCapacityFor(T request, int bytes) =>
-        _windowUsedBytes < windowBytes && pacer?.MayStart(request.Flow, bytes) != false;
+    /// <summary>Stops counting a started request toward the transfer window, because no link is delaying it.</summary>
+    public void EndTransfer(T request)
+    {
+        var transfer = request.Charge.Transfer;
+        _transfers.End(transfer, isDone: false);
+        request.Charge = request.Charge with { Transfer = transfer with { Bytes = 0 } };
+    }
+
+    private bool HasCapacityFor(T request, int bytes) => !IsFull && pacer?.MayStart(request.Flow, bytes) != false;
+
+    private int GetCharge(int transferBytes) => (int)Math.Max(transferBytes, _minChargeBytes);
 
     private PendingSize Track(T request) => _pendingSizes.Add(request.Key, request.Operation);
 
@@ -171,11 +212,12 @@ internal sealed class RequestScheduler<T>(
         request.Charge = default;
     }
 
-    private void ChargeWindow(T request, int bytes, PendingSize size)
+    private void ChargeWindow(T request, int transferBytes, PendingSize size)
     {
+        var bytes = GetCharge(transferBytes);
         _windowUsedBytes += bytes;
         pacer?.OnStarted(request.Flow, bytes);
-        request.Charge = new Charge(bytes, IsFromReserve: false, size, pacer?.NowMs ?? 0);
+        request.Charge = new Charge(bytes, IsFromReserve: false, size, _transfers.Start(transferBytes));
     }
 
     private void OnDequeued(T request)
@@ -204,6 +246,6 @@ internal sealed class RequestScheduler<T>(
             );
             bytes += Math.Max(storedBytes, Math.Min(extendedBytes, windowBytes));
         }
-        return (int)Math.Clamp(bytes, _minChargeBytes, int.MaxValue);
+        return (int)Math.Min(bytes, int.MaxValue);
     }
 }

@@ -16,6 +16,9 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     private readonly BatchWindow[] _windows = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new BatchWindow(maxBatches))];
     private readonly Dictionary<RequestId, int> _withdrawnAttempts = [];
 
+    // The request number of the write that each member has completed last, and the time of its reply.
+    private readonly (ulong Number, long DoneMs)?[] _lastWrites = new (ulong, long)?[Votes.MaxMembers];
+
     // The times of the first and the latest "cannot serve" reply since the cell last completed a request.
     private (long FirstMs, long LastMs)? _refusals;
 
@@ -143,6 +146,12 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
         Shards.OnReply(from, reply);
         _windows[from].OnResponse(reply.Id.Number, isExecuted: reply.Status == ReplyStatus.Done);
     }
+
+    public void OnWriteDone(int from, PendingRequest write, long nowMs) => _lastWrites[from] = (write.Id.Number, nowMs);
+
+    /// <summary>Returns true if a request's coordinator is working through the writes that were sent before it.</summary>
+    public bool HasCompletedEarlierWrite(PendingRequest pending, long sinceMs) =>
+        _lastWrites[pending.Target] is { } last && last.Number < pending.Id.Number && last.DoneMs > sinceMs;
 
     /// <summary>
     /// Returns the member that receives a request, or -1 if none is available. Gets are sent to the local coordinator, which

@@ -86,6 +86,9 @@ internal sealed class Gateway
     /// </summary>
     public int TimeoutMultiplier { get; set; } = 1;
 
+    /// <summary>Gets or sets the members of the home cell whose replies are delayed by a full link.</summary>
+    public MemberSet CongestedMembers { get; set; }
+
     /// <summary>Gets or sets a predicate that returns true if a write must wait until cache eviction frees space.</summary>
     public Func<PendingRequest, bool>? AwaitsEviction { get; set; }
 
@@ -182,6 +185,8 @@ internal sealed class Gateway
             return;
         if (reply.Status == ReplyStatus.Done)
         {
+            if (!pending.Operation.IsRead)
+                route.OnWriteDone(from, pending, _nowMs);
             var revealsValueSize = pending.Operation.IsGet || pending.Operation.IsBlind;
             if (route != _home && revealsValueSize)
                 RecordValueSize(pending.Key, pending.Operation.IsGet ? reply.Value : pending.Operation.Value);
@@ -246,6 +251,7 @@ internal sealed class Gateway
                 break;
             default:
                 BackOff(pending);
+                _queue.EndTransfer(pending, _nowMs);
                 break;
         }
     }
@@ -280,12 +286,16 @@ internal sealed class Gateway
     /// Advances the clock before an input is processed. The time of the last tick is not sufficient, because inputs can precede
     /// the first tick after a process pause, and their deadlines would then lie in the past.
     /// </summary>
-    public void Wake(long nowMs) => _nowMs = nowMs;
+    public void Wake(long nowMs)
+    {
+        _nowMs = nowMs;
+        _queue.Wake(nowMs);
+    }
 
     /// <summary>Advances the clock, fails requests whose deadline has passed, and retries attempts that have timed out.</summary>
     public void OnTick(long nowMs)
     {
-        _nowMs = nowMs;
+        Wake(nowMs);
         // A new gateway cannot know how long the quorum has been missing, so it assumes that the quorum was lost just now.
         // Requests then wait for the grace period before they are refused.
         _home.QuorumLostMs ??= nowMs;
@@ -304,7 +314,7 @@ internal sealed class Gateway
                 continue;
             else if (pending.Target < 0)
                 Send(pending);
-            else
+            else if (!MayBeInTransit(pending))
             {
                 pending.TimedOutAttempts++;
                 StartNextAttempt(pending, excludedMembers: [pending.Target]);
@@ -322,6 +332,16 @@ internal sealed class Gateway
             if (IsPending(pending) && MustStop(pending))
                 Stop(pending, isInFlight: pending.Target >= 0);
         }
+    }
+
+    // Returns true if a slow or full link explains why an attempt has no reply yet. Another attempt would only wait behind it.
+    private bool MayBeInTransit(PendingRequest pending)
+    {
+        var assumedMs = TimeoutMultiplier * SizeLimits.EstimateTransferMs(pending.Operation.SizeInBytes);
+        var transferMs = Math.Max(assumedMs, pending.Window.Scheduler.EstimateMs(pending));
+        return _nowMs - pending.RetryAtMs < transferMs
+            || (pending.Route == _home && CongestedMembers.Contains(pending.Target))
+            || pending.Route.HasCompletedEarlierWrite(pending, sinceMs: _nowMs - _limits.AttemptTimeoutMs);
     }
 
     private bool MustStop(PendingRequest pending)
@@ -403,7 +423,10 @@ internal sealed class Gateway
         // Refuse now if the retry would start close to the deadline, because a timeout would leave its outcome unknown.
         var remainingMs = pending.DeadlineMs - pending.RetryAtMs;
         var canRefuse = !pending.MayHaveRun && !pending.WaitsUntilDeadline;
-        var isDeadlineNear = remainingMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs);
+        // A large write must travel to the owner again, and from there to a replica.
+        var isLarge = pending.Operation.Value is { Length: >= SizeLimits.LargeWriteBytes };
+        var transferMs = isLarge ? Math.Max(3 * (_nowMs - pending.SentMs), pending.Window.Scheduler.EstimateMs(pending)) : 0;
+        var isDeadlineNear = remainingMs < Math.Max(transferMs, Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs));
         pending.HasAwaitedEviction |= AwaitsEviction?.Invoke(pending) == true;
         var cause = pending.HasAwaitedEviction ? "cannot evict from firecloud.storage.caches fast enough" : "is overloaded";
         if (canRefuse && isDeadlineNear)
@@ -443,7 +466,7 @@ internal sealed class Gateway
             return;
         }
         _pending.Remove(pending.Id);
-        _queue.Release(pending);
+        _queue.Release(pending, isDone: true);
         _delayed.Add(pending, reply, _nowMs);
         _queue.StartWaiting(pending.Window, _nowMs);
     }
@@ -485,11 +508,11 @@ internal sealed class Gateway
             pending.Floor = RecordVersion.Max(route.Shards.GetFloor(pending.Shard), pending.MinFloor);
         }
         pending.Target = to;
+        pending.SentMs = _nowMs;
         // Double the timeout after each attempt without a reply. Otherwise, a slow coordinator's reply would always arrive after
         // its attempt had been superseded. CPU starvation adds only one doubling, so that a retry still fits before the deadline.
         var doublings = Math.Min(pending.TimedOutAttempts + (TimeoutMultiplier > 1 ? 1 : 0), MaxDoublings);
         pending.RetryAtMs = _nowMs + ((long)_limits.AttemptTimeoutMs << doublings) + _jitter.Next(_limits.BackoffMs);
-        pending.RetryAtMs += SizeLimits.EstimateTransferMs(pending.Operation.SizeInBytes);
         // If some member is unreachable or suspected, the gateway may be unable to follow a redirect to the owner, so the
         // coordinator must forward the request instead.
         var forwardMode = route.Responsive == route.Configuration.Votes.AllMembers ? RequestMode.Any : RequestMode.Forward;
@@ -569,6 +592,7 @@ internal sealed class Gateway
         if (pending.MayHaveRun || mayRegainQuorum)
         {
             BackOff(pending);
+            _queue.EndTransfer(pending, _nowMs);
             return;
         }
         Finish(pending, FailureResults.NoQuorum(pending, Router, from, votes, quorum));
@@ -587,6 +611,7 @@ internal sealed class Gateway
         }
         pending.Target = -1;
         pending.RetryAtMs = _nowMs + _limits.BackoffMs;
+        _queue.EndTransfer(pending, _nowMs);
         if (!Router.HasSeveralCells)
             return;
         if (!pending.MayHaveRun && _nowMs - route.LastQuorumMs > ConnectGraceMs * TimeoutMultiplier)
@@ -615,7 +640,7 @@ internal sealed class Gateway
     private void Finish(PendingRequest pending, in OperationResult result)
     {
         if (_pending.Remove(pending.Id))
-            _queue.Release(pending);
+            _queue.Release(pending, isDone: result.Kind == ResultKind.Done);
         if (result.Kind == ResultKind.Refused)
             pending.MarkNotApplied();
         var window = pending.Window;

@@ -51,5 +51,9 @@ internal sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int B
 
     /// <summary>Creates a request scheduler that enforces these limits on bytes in flight.</summary>
     public RequestScheduler<T> CreateScheduler<T>()
-        where T : class, IScheduledRequest => new(WindowBytes, ReserveBytes ?? WindowBytes / 32, LargeValues, Pacer);
+        where T : class, IScheduledRequest
+    {
+        var transfers = new TransferWindow(Math.Max(WindowBytes, DefaultWindowBytes) / 32, targetMs: AttemptTimeoutMs / 2);
+        return new(WindowBytes, ReserveBytes ?? WindowBytes / 32, LargeValues, Pacer, transfers);
+    }
 }

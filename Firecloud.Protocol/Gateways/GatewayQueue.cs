@@ -9,7 +9,7 @@ namespace Firecloud.Protocol.Gateways;
 internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> start, RequestCompletedHandler refuse)
 {
     // A request starts only if this much time, or half of its timeout if that is less, remains until its deadline. A later start
-    // would risk an unknown outcome.
+    // would risk an unknown outcome. On a slow link, a large request needs its estimated duration with a margin instead.
     private const int MaxExecutionReserveMs = 2500;
 
     // The maximum queue length at which every tick checks all waiting requests for expiry. A longer queue is checked only every
@@ -30,15 +30,24 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     public bool IsIdle => Count == 0 && _bytes == 0 && _windows.TrueForAll(window => window.Scheduler.IsIdle);
 
     /// <summary>Gets a value indicating whether requests to the home cell are waiting for capacity.</summary>
-    public bool HasBacklog => HomeWindow.Scheduler.WaitingCount > 0;
+    public bool HasBacklog => HomeWindow.Scheduler.HasBacklog;
 
     /// <summary>
     /// Creates the flow control window for another cell. It does not pace large requests, because that cell does so itself.
     /// </summary>
     public CellWindow AddWindow()
     {
-        _windows.Add(new CellWindow(limits with { Pacer = null }));
-        return _windows[^1];
+        var window = new CellWindow(limits with { Pacer = null });
+        window.Scheduler.NowMs = HomeWindow.Scheduler.NowMs;
+        _windows.Add(window);
+        return window;
+    }
+
+    /// <summary>Advances the clock by which the windows measure the throughput.</summary>
+    public void Wake(long nowMs)
+    {
+        foreach (var window in _windows)
+            window.Scheduler.NowMs = nowMs;
     }
 
     /// <summary>Starts, queues or refuses a new request.</summary>
@@ -69,9 +78,9 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     }
 
     /// <summary>Releases the capacity of a request that has started. The waiting requests must be started afterwards.</summary>
-    public void Release(PendingRequest request)
+    public void Release(PendingRequest request, bool isDone = false)
     {
-        request.Window.Scheduler.Release(request);
+        request.Window.Scheduler.Release(request, isDone);
         AddToTotals(request, -1);
     }
 
@@ -79,6 +88,13 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     public void YieldWindow(PendingRequest request, long nowMs)
     {
         request.Window.Scheduler.Release(request);
+        StartWaiting(request.Window, nowMs);
+    }
+
+    /// <inheritdoc cref="Fairness.RequestScheduler{T}.EndTransfer"/>
+    public void EndTransfer(PendingRequest request, long nowMs)
+    {
+        request.Window.Scheduler.EndTransfer(request);
         StartWaiting(request.Window, nowMs);
     }
 
@@ -167,18 +183,24 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         && window.Count < limits.MaxPending / _windows.Count
         && window.Bytes < limits.MaxPendingBytes / _windows.Count;
 
-    private static bool MustNotStart(PendingRequest request, long nowMs) =>
-        !request.IsWaiting
-        || request.Flow.IsClosed
-        || request.DeadlineMs - nowMs < Math.Min(request.TimeoutMs / 2, MaxExecutionReserveMs);
+    private static bool MustNotStart(PendingRequest request, long nowMs)
+    {
+        var transferMs = request.Window.Scheduler.EstimateMs(request) * 5 / 4;
+        var neededMs = Math.Max(transferMs, Math.Min(request.TimeoutMs / 2, MaxExecutionReserveMs));
+        return !request.IsWaiting || request.Flow.IsClosed || request.DeadlineMs - nowMs < neededMs;
+    }
 
-    private OperationResult GetRefusal(PendingRequest request) =>
-        request.Flow.IsClosed
-            ? FailureResults.Cancelled
-            : FailureResults.Busy(
-                $"The request could not start early enough for its timeout of {request.TimeoutMs} ms, because earlier requests "
-                    + $"filled the window of {limits.WindowBytes} bytes (firecloud.advanced.gateway.window)."
-            );
+    private OperationResult GetRefusal(PendingRequest request)
+    {
+        if (request.Flow.IsClosed)
+            return FailureResults.Cancelled;
+        var cause = request.Window.Scheduler.IsThroughputLimited
+            ? "used all the throughput of the network or the disks"
+            : $"filled the window of {limits.WindowBytes} bytes (firecloud.advanced.gateway.window)";
+        return FailureResults.Busy(
+            $"The request could not start early enough for its timeout of {request.TimeoutMs} ms, because earlier requests {cause}."
+        );
+    }
 
     private void Discard(PendingRequest request, in OperationResult refusal)
     {

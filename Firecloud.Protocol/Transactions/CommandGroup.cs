@@ -254,6 +254,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             ContendedTimeoutMs = _batch.Exists(entry => entry.Command.MayUseAnyKey) ? TimeoutsOfContendedScript * timeoutMs : 0,
             MaxAttempts = _batch.Exists(entry => entry.Pipeline.MaySplit) ? MaxAttemptsAcrossCells : int.MaxValue,
         };
+        // An attempt to use the log would read all previous values, only to find that the commit is too large.
+        if (_batch[0].Command.Bytes >= SizeLimits.LargeWriteBytes && Array.TrueForAll(keys, key => key.MayWrite))
+            transaction.PreferredMode = CommitMode.ReplicatedLocks;
         var phases = transaction.Run().GetEnumerator();
         var evaluations = 0;
         var guessingAttempt = 0;

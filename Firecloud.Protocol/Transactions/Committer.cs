@@ -124,7 +124,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         var leader = writers[0];
         var followers = writers[1..];
         var writes = writers.ConvertAll(part => Propose(part, leader));
-        if (attempt.HasFailed)
+        if (!attempt.TryContinue(leader.ProposalBytes))
             yield break;
         if (attempt.Mode == CommitMode.Log && !TryProposeToLog(leader, writes))
             yield break;

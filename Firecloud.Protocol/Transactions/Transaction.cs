@@ -175,10 +175,12 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             key.IsContended = false;
     }
 
-    // Returns true if the transaction can continue. Sets the result to a timeout if the deadline has passed.
-    internal bool TryContinue()
+    // Returns true if the transaction can continue. Sets the result to a timeout if the deadline has passed, or if it is too near
+    // for a commit of the given size to reach the owner and one replica over a slow link.
+    internal bool TryContinue(int commitBytes = 0)
     {
-        if (RemainingUntilCommitMs <= 0)
+        var transferMs = Math.Min(SizeLimits.EstimateTransferMs(commitBytes), _timeoutMs) / 2;
+        if (RemainingUntilCommitMs <= 0 || RemainingMs < transferMs)
             Result ??= CreateTimeout();
         return Result is null;
     }

@@ -128,7 +128,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     public void Fail() => Become(State.Failed);
 
     // Returns true if the attempt can still commit. A transaction whose time is up receives a timeout as its result.
-    public bool TryContinue() => !HasFailed && transaction.TryContinue();
+    public bool TryContinue(int commitBytes = 0) => !HasFailed && transaction.TryContinue(commitBytes);
 
     /// <summary>Returns the refusal if the attempt could not reach the key or its commit slot, and null otherwise.</summary>
     public OperationResult? FindOutage(Key key) =>

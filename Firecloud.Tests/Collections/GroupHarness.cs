@@ -41,6 +41,9 @@ internal sealed class GroupHarness
     /// <summary>Gets a value indicating whether the commands of <see cref="RunCommands"/> are scripts.</summary>
     public bool RunsScripts { get; init; }
 
+    /// <summary>Gets the value of <see cref="AtomicCommand.Bytes"/> for the commands of <see cref="RunCommands"/>.</summary>
+    public long CommandBytes { get; init; }
+
     /// <summary>Gets or sets an action that runs before each evaluation.</summary>
     public Action<CommandGroup>? OnEvaluation { get; set; }
 
@@ -54,7 +57,10 @@ internal sealed class GroupHarness
     /// <summary>Runs commands that each consist of several operations, and returns each command's last result.</summary>
     public OperationResult[] RunCommands(params IEnumerable<(Key Key, Operation Operation)[]> operations)
     {
-        Command[] commands = [.. operations.Select(each => new Command(each) { MayUseAnyKey = RunsScripts })];
+        Command[] commands =
+        [
+            .. operations.Select(each => new Command(each) { MayUseAnyKey = RunsScripts, Bytes = CommandBytes }),
+        ];
         var group = new CommandGroup(Context, 5000);
         group.Add(new TestPipeline(commands, MaxReadBytes) { SubmittedMs = NowMs });
         RunGroup(group);

@@ -1,6 +1,7 @@
 // Runs the coordinators and replicas of one cluster in virtual time, to expose faults that appear only in long runs or with slow
 // responses. Messages are never reordered, and are lost only if a test requests it.
 using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Health;
@@ -25,6 +26,7 @@ internal sealed class VirtualTimeCluster
     private readonly Configuration _configuration;
     private readonly HashSet<int> _rechecking = [];
     private readonly long[,] _lastDueMs = new long[Votes.MaxMembers, Votes.MaxMembers];
+    private readonly double[] _uplinkBusyUntilMs = new double[Votes.MaxMembers];
     private long _order;
 
     public VirtualTimeCluster(CoordinatorLimits limits, int shards, int keysPerRefresh = 256)
@@ -60,6 +62,12 @@ internal sealed class VirtualTimeCluster
 
     /// <summary>Gets or sets the latency of a message to another node, in milliseconds. Local messages have no latency.</summary>
     public int DelayMs { get; set; } = 1;
+
+    /// <summary>Gets or sets the rate at which each node sends the values of requests and records, in bytes per ms.</summary>
+    public double UplinkBytesPerMs { get; set; } = double.PositiveInfinity;
+
+    /// <summary>Gets or sets the link delays that all nodes see, or null to derive them from the uplink's queue.</summary>
+    public LinkDelays? Links { get; set; }
 
     /// <summary>
     /// Gets the random generator that adds jitter to message delays, or null for no jitter. Jitter varies the order of messages
@@ -120,6 +128,7 @@ internal sealed class VirtualTimeCluster
     public T Submit<T>(int nodeIndex, T call)
         where T : PendingRequest
     {
+        Nodes[nodeIndex].Wake(NowMs);
         Nodes[nodeIndex].Submit(call);
         Flush(nodeIndex);
         return call;
@@ -165,6 +174,8 @@ internal sealed class VirtualTimeCluster
         var wallMs = WallOffsetsMs is null ? 0 : NowMs + WallOffsetsMs[node];
         if (WallOffsetsMs is not null)
             Nodes[node].SetTime(new ClusterTime(wallMs, wallMs));
+        var congested = _configuration.Votes.AllMembers.Where(to => _lastDueMs[node, to] - NowMs - DelayMs >= 100);
+        Nodes[node].OnLinkDelays(Links ?? new([.. congested], new long[Votes.MaxMembers]), NowMs);
         Nodes[node].OnTick(NowMs);
         _scanners[node].OnTick(_configuration, _configuration.Votes.AllMembers.Without(FailedMember), NowMs, wallMs);
         if (Nodes[node].TakeAnnouncements() is { } announcements)
@@ -200,6 +211,8 @@ internal sealed class VirtualTimeCluster
         var members = message.To == Destination.Gateway ? [message.Gateway.GetAddress<int>()] : message.Members;
         foreach (var to in members & _configuration.Votes.AllMembers)
         {
+            if (to != from)
+                UseUplink(from, to, message.Body);
             if (message.To != Destination.Replica)
                 Send(from, to, () => Nodes[to].TryHandle(message.Body, new ReplyTarget(from), Member));
             else if (message.Body is ReplicaRequest request)
@@ -207,6 +220,20 @@ internal sealed class VirtualTimeCluster
             else if (message.Body is RefreshResponse response)
                 Send(from, to, () => _scanners[to].OnResponse(response));
         }
+    }
+
+    private void UseUplink(int from, int to, object message)
+    {
+        var bytes = message switch
+        {
+            ReplicaRequest request => request.Items.Sum(item => item.Record?.Value?.Length ?? 0),
+            RequestBatch batch => batch.Requests.Sum(request => request.Operation.PayloadBytes),
+            _ => 0,
+        };
+        if (bytes == 0 || double.IsPositiveInfinity(UplinkBytesPerMs))
+            return;
+        _uplinkBusyUntilMs[from] = Math.Max(_uplinkBusyUntilMs[from], NowMs) + (bytes / UplinkBytesPerMs);
+        _lastDueMs[from, to] = (long)_uplinkBusyUntilMs[from] + DelayMs;
     }
 
     private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>
@@ -234,9 +261,12 @@ internal sealed class VirtualTimeCluster
             return;
         var dueMs = NowMs + (from == to ? 0 : DelayMs);
         if (Jitter is not null)
-            _lastDueMs[from, to] = dueMs = Math.Max(_lastDueMs[from, to], dueMs + Jitter.Next(3));
+            dueMs += Jitter.Next(3);
+        dueMs = Math.Max(_lastDueMs[from, to], dueMs);
+        _lastDueMs[from, to] = dueMs;
         Schedule((int)(dueMs - NowMs), () =>
         {
+            Nodes[to].Wake(NowMs);
             action();
             Flush(to);
         });

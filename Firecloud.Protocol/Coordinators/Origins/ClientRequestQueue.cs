@@ -22,7 +22,10 @@ internal sealed class ClientRequestQueue(GatewayLimits limits, Action<RemoteRequ
     /// <inheritdoc cref="RequestScheduler{T}.IsIdle"/>
     public bool IsIdle => _scheduler.IsIdle;
 
-    public bool HasBacklog => _scheduler.WaitingCount > 0;
+    public bool HasBacklog => _scheduler.HasBacklog;
+
+    /// <inheritdoc cref="GatewayQueue.Wake"/>
+    public void Wake(long nowMs) => _scheduler.NowMs = nowMs;
 
     /// <summary>Starts, queues or refuses a new request.</summary>
     public void Submit(RemoteRequest request)
@@ -46,7 +49,7 @@ internal sealed class ClientRequestQueue(GatewayLimits limits, Action<RemoteRequ
     /// <summary>
     /// Releases the request's share of the in-flight limit, if any. Call <see cref="StartWaiting"/> afterwards.
     /// </summary>
-    public void Release(RemoteRequest request) => _scheduler.Release(request);
+    public void Release(RemoteRequest request, bool isDone = false) => _scheduler.Release(request, isDone);
 
     /// <summary>Starts as many queued requests as the in-flight limit allows.</summary>
     public void StartWaiting(long nowMs)

@@ -12,8 +12,8 @@ namespace Firecloud.Protocol.Coordinators.Origins;
 /// timeout.
 /// </param>
 /// <param name="maxChargeMs">The maximum time for which a request counts towards the in-flight limit, in milliseconds.</param>
-/// <param name="release">Releases the request's share of the in-flight limit, if any.</param>
-internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<RemoteRequest> release)
+/// <param name="release">Calls <see cref="ClientRequestQueue.Release"/>.</param>
+internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<RemoteRequest, bool> release)
 {
     private readonly Dictionary<(RequestId Id, int Attempt), (RemoteRequest Remote, int Owner)> _requests = [];
     private readonly Queue<(RequestId, int)> _insertionOrder = new();
@@ -33,7 +33,7 @@ internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<Remot
         }
         else if (earlier.Remote.Charge != default)
         {
-            release(remote);
+            release(remote, false);
             return false;
         }
         // Discard the operation, because it may contain a large value that is not needed to relay the reply.
@@ -55,8 +55,8 @@ internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<Remot
     public RemoteRequest? Take(Reply reply)
     {
         if (reply.Status != ReplyStatus.Waiting || !_requests.TryGetValue((reply.Id, reply.Attempt), out var found))
-            return Take((reply.Id, reply.Attempt));
-        release(found.Remote);
+            return Take((reply.Id, reply.Attempt), isDone: reply.Status == ReplyStatus.Done);
+        release(found.Remote, false);
         return found.Remote;
     }
 
@@ -81,15 +81,15 @@ internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<Remot
             var staysCharged = oldest.Charge != default && nowMs - oldest.ArrivedMs < maxChargeMs;
             if (staysCharged)
                 return;
-            release(_charged.Dequeue());
+            release(_charged.Dequeue(), false);
         }
     }
 
-    private RemoteRequest? Take((RequestId, int) attempt)
+    private RemoteRequest? Take((RequestId, int) attempt, bool isDone = false)
     {
         if (!_requests.Remove(attempt, out var found))
             return null;
-        release(found.Remote);
+        release(found.Remote, isDone);
         return found.Remote;
     }
 }

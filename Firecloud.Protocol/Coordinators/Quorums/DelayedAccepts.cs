@@ -27,6 +27,9 @@ internal sealed class DelayedAccepts(MemberSet allMembers, int self, int interva
     /// <summary>Gets a value indicating whether any items are waiting for the end of the interval.</summary>
     public bool HasUnsent => _items.Count > 0;
 
+    /// <summary>Gets the members whose writes are not delayed.</summary>
+    public MemberSet FirstRecipients => allMembers & _fastestQuorum.With(self);
+
     /// <summary>Records the members whose responses have just completed a quorum for a write.</summary>
     public void OnQuorum(MemberSet responded) => _fastestQuorum = responded;
 
@@ -45,7 +48,7 @@ internal sealed class DelayedAccepts(MemberSet allMembers, int self, int interva
         if (items.Length > 0 && !HasUnsent)
         {
             var isDue = nowMs >= _dueMs || items.Length >= LargeBatchItems;
-            _recipients = isDue ? MemberSet.Empty : allMembers - _fastestQuorum.With(self);
+            _recipients = isDue ? MemberSet.Empty : allMembers - FirstRecipients;
             if (isDue)
                 _dueMs = nowMs + intervalMs;
         }

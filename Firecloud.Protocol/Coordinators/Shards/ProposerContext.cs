@@ -94,6 +94,8 @@ internal sealed class ProposerContext
 
     public DelayedAccepts DelayedAccepts { get; }
 
+    public LargeAccepts LargeAccepts => field ??= new LargeAccepts(this);
+
     /// <summary>Gets the record cache that all shards share.</summary>
     public KeyCache Cache { get; }
 

@@ -23,9 +23,6 @@ internal sealed class QuorumCallTable(
     QuorumCallTable? previous = null
 )
 {
-    private const int MaxBacklogRetransmitsPerTick = 100;
-    private const int MaxBacklogBytesPerTick = 1 << 20;
-
     // The maximum time for which congestion postpones a retransmission. The limit is needed because the request may have been
     // lost.
     private const int MaxPostponementMs = 10_000;
@@ -42,6 +39,8 @@ internal sealed class QuorumCallTable(
 
     /// <summary>Gets the queue that batches and hedges Prepare, Read and Confirm calls.</summary>
     public HedgedReads HedgedReads => field ??= new HedgedReads(this, configuration.Votes, self, limits, outbox);
+
+    public CatchUpWindow CatchUp { get; } = new(limits.RetransmitAfterMs);
 
     /// <summary>Gets or sets the current monotonic time, in milliseconds.</summary>
     public long NowMs { get; set; } = previous?.NowMs ?? 0;
@@ -197,8 +196,7 @@ internal sealed class QuorumCallTable(
     {
         // Always retransmit unfinished calls, because clients are waiting for them. Limit the rate for completed writes, which
         // only help a lagging member catch up. Otherwise, a member that returns after a long outage would slow down the cluster.
-        var backlogCount = 0;
-        var backlogBytes = 0L;
+        var mayCatchUp = CatchUp.TryStartRound(NowMs);
         var congested = MemberSet.Empty;
         for (var member = 0; member < _memberCount; member++)
             congested = _congestedMs[member] > sentUntilMs ? congested.With(member) : congested;
@@ -218,13 +216,8 @@ internal sealed class QuorumCallTable(
                 unresponsive -= congested;
             if (unresponsive.IsEmpty)
                 continue;
-            if (call is AcceptCall { IsInBacklog: true })
-            {
-                backlogCount++;
-                if (backlogCount > MaxBacklogRetransmitsPerTick || backlogBytes >= MaxBacklogBytesPerTick)
-                    continue;
-                backlogBytes += call.SizeInBytes;
-            }
+            if (call is AcceptCall { IsInBacklog: true } && !(mayCatchUp && CatchUp.TryAdd(call.Id, call.SizeInBytes)))
+                continue;
             // The retransmission interval grows with the age of a call, because a slow member would otherwise receive ever more
             // duplicates.
             var extraMs = call.IsDone ? 0 : NowMs - call.StartedMs - limits.RetransmitAfterMs;

@@ -14,6 +14,9 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// <summary>The hard limit on the size of a commit in the commit log, in bytes. The settings can only lower it.</summary>
     public const int MaxLogBytes = 2 << 20;
 
+    /// <summary>The size from which one write occupies a slow link for a good part of its timeout, in bytes.</summary>
+    public const int LargeWriteBytes = 4 << 20;
+
     /// <summary>Returns a conservative estimate of the time to replicate the given number of bytes, in milliseconds.</summary>
     /// <remarks>The estimate assumes four transfers at 100 Mbit/s: one to the owner, and three to the other replicas.</remarks>
     public static long EstimateTransferMs(long bytes) => 4 * (bytes / (8 << 10));

@@ -183,14 +183,17 @@ public class OwnerBoundsTests
         owner.DropPendingMessages();
         owner.Proposer.OnTick(1000);
         owner.Flush();
-        Assert.Equal(101, owner.PendingFor(3).Count);
         Assert.Contains(owner.PendingFor(3), i => i.Key == new Key("undecided"));
-        for (var tick = 1; tick < 5; tick++)
+        List<int> rounds = [];
+        for (var tick = 1; tick < 12; tick++)
         {
-            owner.Proposer.OnTick(1000 + tick * 50);
+            rounds.Add(owner.PendingFor(3).Count);
+            owner.Deliver(3);
+            owner.Proposer.OnTick(1000 + tick * 40);
             owner.Flush();
         }
-        Assert.Equal(501, owner.PendingFor(3).Select(i => i.Key).Distinct().Count());
+        Assert.InRange(rounds[0], 2, 10);
+        Assert.Equal((100, 601), (rounds.Max(), rounds.Sum()));
     }
 
     [Fact]

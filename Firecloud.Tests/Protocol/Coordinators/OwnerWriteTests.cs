@@ -211,7 +211,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Owner_retransmits_about_one_mebibyte_of_missed_writes_at_a_time()
+    public void Owner_retransmits_missed_writes_in_rounds_that_grow_to_about_one_mebibyte()
     {
         _owner.Proposer.SetReachable([0, 1, 2]);
         for (var i = 1ul; i <= 10; i++)
@@ -220,11 +220,21 @@ public class OwnerWriteTests
             _owner.Deliver(0, 1, 2);
         }
         _owner.DropPendingMessages();
+        _owner.Proposer.OnTick(1000);
 
         _owner.Proposer.SetReachable([0, 1, 2, 3]);
-        _owner.Flush();
+        List<int> rounds = [];
+        for (var round = 0; round < 4; round++)
+        {
+            _owner.Proposer.OnTick(1000 + round);
+            _owner.Flush();
+            _owner.Proposer.OnTick(1000 + round); // No further write is sent while the round is in flight.
+            _owner.Flush();
+            rounds.Add(_owner.PendingFor(3).Count);
+            _owner.Deliver(3);
+        }
 
-        Assert.Equal(3, _owner.PendingFor(3).Count);
+        Assert.Equal([1, 2, 3, 3], rounds);
     }
 
     [Fact]

@@ -77,7 +77,7 @@ public class ContentionTests
     [Theory, InlineData(5, 20), InlineData(300, 900)]
     public void Slow_request_makes_other_users_yield_for_longer(int durationMs, int protectedMs)
     {
-        var scheduler = new RequestScheduler<PendingRequest>(long.MaxValue, 4096, null, _pacer);
+        var scheduler = new RequestScheduler<PendingRequest>(long.MaxValue, 4096, null, _pacer) { NowMs = _pacer.NowMs };
         var request = Put("a", _light, 1);
         var endMs = _pacer.NowMs + protectedMs;
         Assert.True(scheduler.TryStart(request));

@@ -172,6 +172,36 @@ public class GatewayAttemptTests
     }
 
     [Fact]
+    public void Gateway_does_not_retry_over_a_congested_link()
+    {
+        _bench.AnnounceBallot();
+        _bench.Submit(Make.Put("v"));
+        _bench.Gateway.CongestedMembers = [_bench.TakeSingleRequest().To];
+
+        _bench.AdvanceTime(3000);
+        Assert.Empty(_bench.TakeAllRequests());
+
+        _bench.Gateway.CongestedMembers = [];
+        _bench.AdvanceTime(1);
+        Assert.Single(_bench.TakeAllRequests());
+    }
+
+    [Theory, InlineData(0, 0), InlineData(1, 1)]
+    public void Gateway_does_not_retry_while_the_owner_completes_earlier_writes(int completed, int retries)
+    {
+        _bench.AnnounceBallot();
+        _bench.Submit(Make.Put("first"));
+        _bench.Submit(Make.Put("second"));
+        var sent = _bench.TakeAllRequests();
+
+        _bench.AdvanceTime(900);
+        _bench.ReplyDone(sent[completed]);
+        _bench.AdvanceTime(900);
+
+        Assert.Equal(retries, _bench.TakeAllRequests().Count);
+    }
+
+    [Fact]
     public void Gateway_retries_on_another_member_immediately_when_the_target_becomes_unreachable()
     {
         _bench.AnnounceBallot();

@@ -39,6 +39,24 @@ public sealed class GatewayQueueTests
     }
 
     [Fact]
+    public void Request_that_waits_for_an_unavailable_shard_neither_blocks_others_nor_counts_as_overload()
+    {
+        var harness = new GatewayHarness(limits: Limits with { WindowBytes = GatewayLimits.DefaultWindowBytes });
+        var put = Operation.Put(new byte[100_000]);
+        harness.Submit(put);
+        harness.Submit(put);
+        var first = harness.TakeSingleRequest();
+        Assert.False(harness.Gateway.Queue.HasBacklog);
+
+        harness.Reply(first, ReplyStatus.NotReady);
+        harness.TakeSingleRequest();
+
+        for (var i = 0; i < 20; i++)
+            harness.Submit(put);
+        Assert.True(harness.Gateway.Queue.HasBacklog);
+    }
+
+    [Fact]
     public void Close_refuses_waiting_requests_and_reports_sent_writes_as_unknown()
     {
         var (sent, waiting) = (Submit(), Submit());

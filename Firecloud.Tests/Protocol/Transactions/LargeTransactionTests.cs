@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Tests.Collections;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -38,6 +39,36 @@ public sealed class LargeTransactionTests
         Assert.Equal(3, CommitRecord.Decode(commit.Value)?.Writes.Count);
         Assert.Equal(OperationKind.Finish, finish.Kind);
         Assert.Equal((OperationKind.CompareVersionAndSet, CommitRecord.Empty), (clear.Kind, clear.Value));
+    }
+
+    [Theory, InlineData(1, true), InlineData(ValueBytes, false)]
+    public void Commit_does_not_start_if_a_slow_link_could_not_carry_it_in_time(int valueBytes, bool isDone)
+    {
+        var transaction = Create(keyCount: 10);
+
+        Run(transaction, () =>
+        {
+            Write(transaction, valueBytes);
+            _nowMs = TimeoutMs - 2000;
+        });
+
+        Assert.Equal(isDone ? ResultKind.Done : ResultKind.Refused, transaction.Result?.Kind);
+    }
+
+    [Theory, InlineData(100, true), InlineData(SizeLimits.LargeWriteBytes, false)]
+    public void Large_command_does_not_try_the_log_first(int commandBytes, bool triesLog)
+    {
+        var harness = new GroupHarness(ValueBytes) { CommandBytes = commandBytes };
+        var hasTriedLog = false;
+        harness.Intercept = (_, operation) =>
+        {
+            hasTriedLog |= operation.Step is { IsSpeculative: true };
+            return null;
+        };
+
+        harness.RunCommands([(new Key("a"), Make.Put("1")), (new Key("b"), Make.Put("2"))]);
+
+        Assert.Equal(triesLog, hasTriedLog);
     }
 
     [Fact]

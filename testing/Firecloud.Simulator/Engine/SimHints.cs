@@ -34,6 +34,10 @@ internal sealed class SimHints(Simulation simulation)
         var coordinator = node.Coordinator!;
         var members = node.Configuration.Votes.AllMembers;
         coordinator.Gateway.TimeoutMultiplier = IsUnusual() ? 4 : 1;
+        var congested = IsUnusual() ? members.Without(node.Slot) : DrawOtherMember();
+        var lagging = DrawOtherMember();
+        long[] delaysMs = [.. MemberSet.All.Select(member => lagging.Contains(member) ? 1000 : 0)];
+        coordinator.OnLinkDelays(new(congested, delaysMs), node.ClockMs);
         coordinator.IsPageCollectorBehind = IsUnusual();
         _largeValues.Set(
             simulation.Keys[^1],
