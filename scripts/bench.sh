@@ -13,6 +13,7 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
   results           compare with etcd, Redis and Garnet
   applications      compare BullMQ, Hangfire, sessions and Akka.Persistence with Redis or PostgreSQL
   versions COMMIT   compare this build with the build of another commit
+  networks COMMIT   compare this build with that commit over delayed and lossy links
   bulk [COMMIT]     compare recovery, repair, shard moves, backup, restore and expiration with that commit and etcd
   abuse             measure a second user's latency under each known attack
 
@@ -41,12 +42,12 @@ case "${1:-}" in
 esac
 
 require_sdk
-if [[ ("$1" == versions || "$1" == bulk) && "${2:--}" != -* ]]; then
+if [[ ("$1" == versions || "$1" == networks || "$1" == bulk) && "${2:--}" != -* ]]; then
     FIRECLOUD_DLL_BEFORE="$(build_of_commit "$2")/Firecloud.Host.dll"
     export FIRECLOUD_DLL_BEFORE FIRECLOUD_COMMIT_BEFORE="$2"
     set -- "$1" "${@:3}"
-elif [[ "$1" == versions && "${2:-}" != --help ]]; then
-    echo "Specify the commit to compare with: scripts/bench.sh versions COMMIT" >&2
+elif [[ ("$1" == versions || "$1" == networks) && "${2:-}" != --help ]]; then
+    echo "Specify the commit to compare with: scripts/bench.sh $1 COMMIT" >&2
     exit 2
 fi
 build=$(dotnet build testing/Firecloud.Bench -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }

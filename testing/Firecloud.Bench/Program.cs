@@ -21,6 +21,7 @@ Suite[] suites =
     ResultsBench.Suite,
     ApplicationsBench.Suite,
     VersionsBench.Suite,
+    NetworksBench.Suite,
     BulkBench.Suite,
     AbuseBench.Suite,
     OverloadBench.Suite,

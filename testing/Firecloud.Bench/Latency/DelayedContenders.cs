@@ -8,10 +8,12 @@ namespace Firecloud.Bench.Latency;
 /// <summary>Creates the stores that run in a deployment profile.</summary>
 internal static class DelayedContenders
 {
-    public static Contender CreateFirecloud(string title, DeploymentProfile profile) =>
-        new(title, async _ =>
-            await DelayedFirecloud.StartAsync(FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable), "", profile)
-        )
+    public static Contender CreateFirecloud(
+        string title,
+        DeploymentProfile profile,
+        string hostVariable = FirecloudNodes.HostVariable
+    ) =>
+        new(title, async _ => await DelayedFirecloud.StartAsync(FirecloudNodes.GetHostDll(hostVariable), "", profile))
         {
             UnsupportedReason = DelayedNetwork.UnsupportedReason,
         };

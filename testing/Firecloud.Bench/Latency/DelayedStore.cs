@@ -30,6 +30,10 @@ internal abstract class DelayedStore(DelayedNetwork network) : IBenchmarkStore
     /// <summary>Gets the addresses to which the store's own client library connects.</summary>
     public abstract string[] Addresses { get; }
 
+    /// <summary>Orders the longest network delay first, because a store may remember its lowest round-trip time.</summary>
+    public static int GetStage(DeploymentProfile profile) =>
+        (int)(InitialProfile.RoundTrip - profile.RoundTrip).TotalMicroseconds;
+
     public abstract Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data);
 
     public abstract ValueTask DisposeAsync();

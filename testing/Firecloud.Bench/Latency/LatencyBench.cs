@@ -85,7 +85,6 @@ internal static class LatencyBench
             sample[RoundTrip] = Spread.FromValues(await store.Network.MeasureRoundTripAsync(0, 1)).Median;
             return sample;
         });
-        // Measure the longest network delay first, because a store may remember its lowest round-trip time.
-        return metric with { Stage = (int)(DelayedStore.InitialProfile.RoundTrip - profile.RoundTrip).TotalMicroseconds };
+        return metric with { Stage = DelayedStore.GetStage(profile) };
     }
 }

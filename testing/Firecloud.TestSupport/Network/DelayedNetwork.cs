@@ -69,6 +69,9 @@ internal sealed class DelayedNetwork : IAsyncDisposable
     /// <summary>Sets an additional delay for each packet that a member sends or receives.</summary>
     public void SetExtraDelay(int member, TimeSpan delay) => _extraDelays[member] = delay;
 
+    /// <inheritdoc cref="PacketDelayer.SetLoss"/>
+    public void SetLoss(Func<int, int, double> getLoss) => _delayer!.SetLoss(getLoss);
+
     /// <summary>Wraps a command so that it runs in a member's network namespace and with the member's disk delays.</summary>
     public ProcessStartInfo Wrap(int member, ProcessStartInfo command) =>
         Disks.Wrap(member, Slot.InNamespace(member, command.FileName, [.. command.ArgumentList]));

@@ -31,6 +31,7 @@ internal sealed class PacketDelayer : IDisposable
     private readonly PollEntry[] _devices;
     private readonly Thread _thread;
     private volatile Func<int, int, TimeSpan> _getDelay = (_, _) => TimeSpan.Zero;
+    private volatile Func<int, int, double> _getLoss = (_, _) => 0;
     private volatile bool _stopped;
 
     /// <summary>
@@ -45,6 +46,9 @@ internal sealed class PacketDelayer : IDisposable
 
     /// <summary>Sets the function that returns the one-way delay of a packet from its source and destination devices.</summary>
     public void SetDelay(Func<int, int, TimeSpan> getDelay) => _getDelay = getDelay;
+
+    /// <summary>Sets the function that returns the probability of losing a packet between two devices, from 0 to 1.</summary>
+    public void SetLoss(Func<int, int, double> getLoss) => _getLoss = getLoss;
 
     /// <summary>Creates a TUN device in the network namespace of the current thread, and returns its file descriptor.</summary>
     /// <exception cref="Win32Exception">The device could not be created.</exception>
@@ -106,7 +110,7 @@ internal sealed class PacketDelayer : IDisposable
         {
             var to = bytes[LastDestinationByte] - 1;
             var isIPv4 = bytes[0] >> 4 == 4;
-            if (!isIPv4 || (uint)to >= _devices.Length)
+            if (!isIPv4 || (uint)to >= _devices.Length || Random.Shared.NextDouble() < _getLoss(from, to))
                 continue;
             // The packets of a link stay in order, as in a router's queue.
             _lastDueTicks[from, to] = Math.Max(_lastDueTicks[from, to] + 1, (_clock.Elapsed + _getDelay(from, to)).Ticks);
