@@ -2,9 +2,9 @@ namespace Firecloud.Protocol.Fairness;
 
 /// <summary>A request that a <see cref="TransferWindow"/> counts.</summary>
 /// <param name="Bytes">The estimated number of bytes that the request moves.</param>
+/// <param name="PriorDoneBytes">The total size of the requests that had completed before it started, modulo 2^32.</param>
 /// <param name="StartedMs">The start time of the request.</param>
-/// <param name="PriorDoneBytes">The total size of the requests that had completed by then.</param>
-internal readonly record struct StartedTransfer(int Bytes, long StartedMs, long PriorDoneBytes);
+internal readonly record struct StartedTransfer(int Bytes, uint PriorDoneBytes, long StartedMs);
 
 /// <summary>
 /// Limits the bytes of the requests in flight to what the cluster completes within a target time. On a slow link, a fixed window
@@ -25,7 +25,7 @@ internal sealed class TransferWindow(long minBytes, int targetMs)
 
     private long _fastestMs = int.MaxValue;
     private long _usedBytes;
-    private long _doneBytes;
+    private uint _doneBytes;
     private long _lastUsedMs;
     private double _msPerByte; // 0 unless the latest large request was slow.
     private long _measuredMs;
@@ -60,7 +60,7 @@ internal sealed class TransferWindow(long minBytes, int targetMs)
         if (!IsHalfFull && NowMs - _lastUsedMs > targetMs)
             Bytes = Math.Min(Bytes, RestartBytesPerMs * _fastestMs);
         _usedBytes += bytes;
-        return new StartedTransfer(bytes, NowMs, _doneBytes);
+        return new StartedTransfer(bytes, _doneBytes, NowMs);
     }
 
     /// <summary>Frees the bytes of a request.</summary>
@@ -75,10 +75,10 @@ internal sealed class TransferWindow(long minBytes, int targetMs)
 
     private void Measure(in StartedTransfer transfer)
     {
-        _doneBytes += transfer.Bytes;
+        _doneBytes = unchecked(_doneBytes + (uint)transfer.Bytes);
         var elapsedMs = Math.Max(1, NowMs - transfer.StartedMs);
         _fastestMs = Math.Min(_fastestMs, elapsedMs);
-        var doneBytes = _doneBytes - transfer.PriorDoneBytes;
+        long doneBytes = Math.Max(1, unchecked(_doneBytes - transfer.PriorDoneBytes));
         var targetBytes = doneBytes * targetMs / elapsedMs;
         // A fast request can underestimate the throughput, because too few requests may have been in flight.
         if (elapsedMs > targetMs)

@@ -425,7 +425,8 @@ internal sealed class Gateway
         var canRefuse = !pending.MayHaveRun && !pending.WaitsUntilDeadline;
         // A large write must travel to the owner again, and from there to a replica.
         var isLarge = pending.Operation.Value is { Length: >= SizeLimits.LargeWriteBytes };
-        var transferMs = isLarge ? Math.Max(3 * (_nowMs - pending.SentMs), pending.Window.Scheduler.EstimateMs(pending)) : 0;
+        var attemptMs = pending.Charge.Bytes == 0 ? 0 : (_nowMs - pending.Charge.Transfer.StartedMs) / pending.BusyRejections;
+        var transferMs = isLarge ? Math.Max(3 * attemptMs, pending.Window.Scheduler.EstimateMs(pending)) : 0;
         var isDeadlineNear = remainingMs < Math.Max(transferMs, Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs));
         pending.HasAwaitedEviction |= AwaitsEviction?.Invoke(pending) == true;
         var cause = pending.HasAwaitedEviction ? "cannot evict from firecloud.storage.caches fast enough" : "is overloaded";
@@ -508,7 +509,6 @@ internal sealed class Gateway
             pending.Floor = RecordVersion.Max(route.Shards.GetFloor(pending.Shard), pending.MinFloor);
         }
         pending.Target = to;
-        pending.SentMs = _nowMs;
         // Double the timeout after each attempt without a reply. Otherwise, a slow coordinator's reply would always arrive after
         // its attempt had been superseded. CPU starvation adds only one doubling, so that a retry still fits before the deadline.
         var doublings = Math.Min(pending.TimedOutAttempts + (TimeoutMultiplier > 1 ? 1 : 0), MaxDoublings);

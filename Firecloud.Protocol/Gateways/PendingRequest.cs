@@ -115,9 +115,6 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// </summary>
     internal int Target { get; set; } = -1;
 
-    /// <summary>Gets or sets the time at which the request was last sent, in milliseconds.</summary>
-    internal long SentMs { get; set; }
-
     /// <summary>Gets or sets the number of attempts that timed out.</summary>
     internal int TimedOutAttempts { get; set; }
 
