@@ -31,6 +31,7 @@ internal sealed record Request(
     RequestMode Mode
 )
 {
+    private readonly Rejection? _rejection; // A separate object keeps the valid requests small.
     private CommitRecord? _commit;
     private bool _isCommitDecoded;
 
@@ -47,7 +48,11 @@ internal sealed record Request(
     /// Gets the human-readable reason why the decoded request cannot be executed, or null if the request is valid. This property
     /// is not serialized.
     /// </summary>
-    public string? ValidationError { get; init; }
+    public string? ValidationError
+    {
+        get => _rejection?.Error;
+        init => _rejection = Rejection.Create(value, ForbiddenKey);
+    }
 
     /// <summary>
     /// Gets a value indicating whether the <see cref="ValidationError"/> is a lack of rights. This property is not serialized.
@@ -58,7 +63,11 @@ internal sealed record Request(
     /// Gets the first key of a denied snapshot read or commit that is outside the sender's rights, or null. This property is not
     /// serialized.
     /// </summary>
-    public byte[]? ForbiddenKey { get; init; }
+    public byte[]? ForbiddenKey
+    {
+        get => _rejection?.ForbiddenKey;
+        init => _rejection = Rejection.Create(ValidationError, value);
+    }
 
     /// <summary>
     /// Gets the number of times that the owner has retried this snapshot read because a key was not ready. This property is not
@@ -74,6 +83,12 @@ internal sealed record Request(
         _commit = CommitRecord.Decode(Operation.Value);
         _isCommitDecoded = true;
         return _commit;
+    }
+
+    private sealed record Rejection(string? Error, byte[]? ForbiddenKey)
+    {
+        public static Rejection? Create(string? error, byte[]? forbiddenKey) =>
+            error is null && forbiddenKey is null ? null : new(error, forbiddenKey);
     }
 }
 
@@ -189,6 +204,7 @@ internal sealed record Reply
     public const int MaxDelayMs = 2000;
 
     private readonly object? _assignedVersion; // Boxed to keep replies small, because the struct is large and rarely set.
+    private readonly OptionalFields _optional = OptionalFields.None;
 
     /// <summary>Gets the ID of the request.</summary>
     public required RequestId Id { get; init; }
@@ -228,7 +244,11 @@ internal sealed record Reply
     public byte[]? Value { get; init; }
 
     /// <inheritdoc cref="OperationResult.Records"/>
-    public Record[]? Records { get; init; }
+    public Record[]? Records
+    {
+        get => _optional.Records;
+        init => _optional = value == Records ? _optional : _optional with { Records = value };
+    }
 
     /// <summary>Gets the data type of <see cref="Value"/>.</summary>
     public ValueKind ValueKind { get; init; }
@@ -252,19 +272,31 @@ internal sealed record Reply
     }
 
     /// <inheritdoc cref="OperationResult.ClockUncertaintyMs"/>
-    public long ClockUncertaintyMs { get; init; }
+    public long ClockUncertaintyMs
+    {
+        get => _optional.ClockUncertaintyMs;
+        init => _optional = value == ClockUncertaintyMs ? _optional : _optional with { ClockUncertaintyMs = value };
+    }
 
     /// <summary>
     /// Gets the expiration time of the value in Unix milliseconds, if the operation returns it. The time is 0 if there is no
     /// value or the value never expires.
     /// </summary>
-    public long ExpiresAt { get; init; }
+    public long ExpiresAt
+    {
+        get => _optional.ExpiresAt;
+        init => _optional = value == ExpiresAt ? _optional : _optional with { ExpiresAt = value };
+    }
 
     /// <inheritdoc cref="OperationResult.HasExpired"/>
     public bool HasExpired { get; init; }
 
     /// <summary>Gets the duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
-    public long LeaseMs { get; init; }
+    public long LeaseMs
+    {
+        get => _optional.LeaseMs;
+        init => _optional = value == LeaseMs ? _optional : _optional with { LeaseMs = value };
+    }
 
     /// <summary>
     /// Gets a value indicating whether the outcome is stored with the key, so that every retry returns the same outcome. If it is
@@ -277,7 +309,11 @@ internal sealed record Reply
     public bool IsSpeculative { get; init; }
 
     /// <summary>Gets the time for which the gateway should hold the result back, in order to slow down the writer.</summary>
-    public int DelayMs { get; init; }
+    public int DelayMs
+    {
+        get => _optional.DelayMs;
+        init => _optional = value == DelayMs ? _optional : _optional with { DelayMs = value };
+    }
 
     /// <summary>
     /// Gets a version whose meaning depends on the reply. With status <see cref="ReplyStatus.Deposed"/>, it is the version that
@@ -294,12 +330,20 @@ internal sealed record Reply
     /// Gets the number of votes that are available to the coordinator. Set if the status is <see cref="ReplyStatus.NoQuorum"/> or
     /// <see cref="ReplyStatus.DiskFull"/>.
     /// </summary>
-    public int VotesReachable { get; init; }
+    public int VotesReachable
+    {
+        get => _optional.VotesReachable;
+        init => _optional = value == VotesReachable ? _optional : _optional with { VotesReachable = value };
+    }
 
     /// <summary>
     /// Gets the human-readable error message. Set only if the status is Invalid, Denied, Suspended or SlotUnavailable.
     /// </summary>
-    public string Reason { get; init; } = "";
+    public string Reason
+    {
+        get => _optional.Reason;
+        init => _optional = value == Reason ? _optional : _optional with { Reason = value };
+    }
 
     /// <summary>Converts this reply into an operation result. The operation must have completed.</summary>
     public OperationResult ToResult() =>
@@ -324,6 +368,20 @@ internal sealed record Reply
 
     // If a Lock or Peek finds no value, the otherwise unused VisibleVersion carries the version of the last deletion.
     private bool ReportsDeletion => _assignedVersion is not null && Value is null;
+
+    // Most replies use none of these fields, and share one instance.
+    private sealed record OptionalFields(
+        Record[]? Records,
+        long ClockUncertaintyMs,
+        long ExpiresAt,
+        long LeaseMs,
+        int DelayMs,
+        int VotesReachable,
+        string Reason
+    )
+    {
+        public static readonly OptionalFields None = new(null, 0, 0, 0, 0, 0, "");
+    }
 }
 
 /// <summary>Informs gateways of a shard owner's ballot and of the latest chosen version in the shard.</summary>
