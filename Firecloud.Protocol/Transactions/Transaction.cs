@@ -180,10 +180,19 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     internal bool TryContinue(int commitBytes = 0)
     {
         var transferMs = Math.Min(SizeLimits.EstimateTransferMs(commitBytes), _timeoutMs) / 2;
-        if (RemainingUntilCommitMs <= 0 || RemainingMs < transferMs)
+        if (RemainingUntilCommitMs <= 0)
             Result ??= CreateTimeout();
+        else if (RemainingMs < transferMs)
+            Result ??= CreateTransferTimeout(commitBytes);
         return Result is null;
     }
+
+    private OperationResult CreateTransferTimeout(int commitBytes) =>
+        OperationResult.Refused(
+            RefusalCode.TimedOut,
+            $"The transaction has {RemainingMs} of its {_timeoutMs} ms left, which may not suffice to replicate {commitBytes} bytes. "
+                + "The links between the nodes may be full. Nothing was written. Retry, or split the transaction."
+        );
 
     internal OperationResult CreateTimeout() =>
         OperationResult.Refused(
