@@ -16,12 +16,6 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// </summary>
     string EmptyReason { get; }
 
-    /// <summary>
-    /// Gets the sequence number of the last write batch that was synced to disk, or 0 if the store is not durable. The value
-    /// never decreases and can be read from any thread.
-    /// </summary>
-    ulong SyncedBatch => 0;
-
     /// <summary>Gets the number of flushes and compactions that have failed since the store was opened.</summary>
     long BackgroundErrors => 0;
 

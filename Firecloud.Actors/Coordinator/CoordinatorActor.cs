@@ -466,8 +466,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _lastAnnounceMs = 0;
         _membershipView = view;
         _coordinator.IsReady = view.State != NodeState.Waiting;
-        var warmingUp = view.WarmingUp.Without(_node.Self);
-        _coordinator.SetView(new(view.Usable, view.Suspected, view.Demoted, warmingUp, view.Installing, view.Full, view.Budgets));
+        _coordinator.SetView(view.ToCoordinatorView(_node.Self));
         _caches.OnViewChanged(_node, view, NowMs);
         PublishCellSpace();
         ReleaseStartupRequests();

@@ -31,7 +31,6 @@ internal sealed class HealthSampler(NodeContext node, PeerDirectory peers, int i
             PauseMs = peers.TakeLongestPauseMs() - collectionMs,
             IsBusy = (processorTime - _processorTime).TotalMilliseconds >= BusyCores * (nowMs - _lastMs),
             IsDiskStalled = node.Syncs.IsStalled || node.Reads.IsStalled,
-            ClockSkewMs = node.ClockSkewMs,
         };
         node.Contention.OnTimerSample(sample.PauseMs, nowMs);
         _lastMs = nowMs;

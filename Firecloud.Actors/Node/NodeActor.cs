@@ -8,6 +8,7 @@ using Firecloud.Actors.Master;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Services;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -67,7 +68,7 @@ internal sealed class NodeActor : UntypedActor
         _coordinatorCreated = coordinatorCreated;
         IOpenStore? initialStore = store;
         _openStore = () => Interlocked.Exchange(ref initialStore, null) ?? reopenStore();
-        _initialStore = StoreOpened.From(store);
+        _initialStore = new StoreOpened(store, store.EmptyReason);
     }
 
     protected override void PreStart()

@@ -1,5 +1,6 @@
 using Akka.Actor;
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Node;

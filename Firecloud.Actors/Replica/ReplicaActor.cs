@@ -32,6 +32,7 @@ using System.Runtime.ExceptionServices;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -349,7 +350,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 return (_parent, new RecoveryProgress(null));
             case ReplicaConfigurationInstalled installed:
                 object parentMessage = _replica.IsMember
-                    ? new ConfigurationInstalled(installed.Record, StoreOpened.From(_store))
+                    ? new ConfigurationInstalled(installed.Record, new StoreOpened(_store, _store.EmptyReason))
                     : new LocalMemberRemoved(installed.Record);
                 return (_parent, parentMessage);
             default:
@@ -366,16 +367,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         if (!isForThisStoreAndEpoch)
             return;
         _voting = membership.Voting;
-        var view = new ReplicaView(membership.State, membership.Reachable, membership.Voting, membership.Full)
-        {
-            ClusterId = membership.ClusterId,
-            DeclaredClusterId = _node.DeclaredClusterId,
-            InitialStoreIds = membership.InitialStoreIds,
-            Demoted = membership.Demoted,
-            Budgets = membership.Budgets,
-        };
         CheckIfSuperseded();
-        _replica.SetView(view, NowMs);
+        _replica.SetView(membership.ToReplicaView(), NowMs);
         // Tick quickly, so that anti-entropy starts immediately with a member that has become reachable.
         _ticker.IsBusy = true;
     }
@@ -464,7 +457,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     protected override void PostRestart(Exception reason)
     {
-        Context.Parent.Tell(StoreOpened.From(_store), Self);
+        Context.Parent.Tell(new StoreOpened(_store, _store.EmptyReason), Self);
         base.PostRestart(reason);
     }
 

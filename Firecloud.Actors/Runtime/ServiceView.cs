@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;

@@ -1,6 +1,3 @@
-using System.Globalization;
-using System.IO.Hashing;
-using System.Text;
 using Akka.Configuration;
 using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Gateways;
@@ -187,25 +184,6 @@ internal sealed class NodeSettings
         UnknownKeys.ThrowIfUnknown(UnknownKeys.GetPaths(config, "firecloud"), Reference);
         UnknownKeys.ThrowIfUnknown(UnknownKeys.GetPaths(config, UdpSettings.Section), Reference);
         return new NodeSettings(config);
-    }
-
-    /// <summary>
-    /// Computes a hash of the members, votes and shard count, which nodes compare to detect mismatched configurations.
-    /// </summary>
-    /// <param name="configuration">The cluster configuration to hash.</param>
-    public static ulong Fingerprint(Configuration configuration)
-    {
-        var text = new StringBuilder().Append(CultureInfo.InvariantCulture, $"{configuration.Shards}");
-        if (configuration.Placement is { Cell: > 0 and var cell })
-            text.Append(CultureInfo.InvariantCulture, $" cell {cell}");
-        for (var i = 0; i < configuration.Members.Count; i++)
-        {
-            text.Append(CultureInfo.InvariantCulture, $" {configuration.Members[i]}={configuration.Votes[i]}");
-            // The join epoch distinguishes two forced recoveries that reach the same epoch from different survivors.
-            if (configuration.Members[i].JoinedInEpoch is > Epochs.ForcedRecoveryJump and var joined)
-                text.Append(CultureInfo.InvariantCulture, $" since {joined}");
-        }
-        return XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(text.ToString()));
     }
 
     /// <summary>Returns the default of <c>limits.transaction</c> for a heap size, in bytes.</summary>

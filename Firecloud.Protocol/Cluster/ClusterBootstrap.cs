@@ -12,6 +12,9 @@
 //
 // The inputs are heartbeats, heartbeat responses and store events, which may be delayed, duplicated or lost. The class performs
 // no I/O and uses no clock or random source.
+using System.Globalization;
+using System.IO.Hashing;
+using System.Text;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -180,6 +183,25 @@ internal sealed class ClusterBootstrap
 
     /// <summary>Gets the reserve budget that each member last reported. The list is replaced when a budget changes.</summary>
     public IReadOnlyList<ReserveBudget> Budgets { get; private set; } = ReserveBudget.AllUnlimited;
+
+    /// <summary>
+    /// Computes a hash of the members, votes and shard count, which nodes compare to detect mismatched configurations.
+    /// </summary>
+    /// <param name="configuration">The cluster configuration to hash.</param>
+    public static ulong GetFingerprint(Configuration configuration)
+    {
+        var text = new StringBuilder().Append(CultureInfo.InvariantCulture, $"{configuration.Shards}");
+        if (configuration.Placement is { Cell: > 0 and var cell })
+            text.Append(CultureInfo.InvariantCulture, $" cell {cell}");
+        for (var i = 0; i < configuration.Members.Count; i++)
+        {
+            text.Append(CultureInfo.InvariantCulture, $" {configuration.Members[i]}={configuration.Votes[i]}");
+            // The join epoch distinguishes two forced recoveries that reach the same epoch from different survivors.
+            if (configuration.Members[i].JoinedInEpoch is > Epochs.ForcedRecoveryJump and var joined)
+                text.Append(CultureInfo.InvariantCulture, $" since {joined}");
+        }
+        return XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(text.ToString()));
+    }
 
     /// <summary>Records whether the local disk is too full to accept new values, and its budget.</summary>
     public void SetDiskFull(bool isFull, ReserveBudget budget) => SetDiskFull(_self, isFull, budget);

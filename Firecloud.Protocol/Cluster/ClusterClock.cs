@@ -2,7 +2,7 @@
 // the local monotonic clock, and only a majority of the members' wall clocks can change that offset. See "Cluster time" in
 // docs/internals/protocol.md.
 //
-// The class performs no I/O and reads no clock. MembershipActor and the simulator supply its inputs.
+// The class performs no I/O and reads no clock. MembershipTracker supplies its inputs.
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;

@@ -1,6 +1,6 @@
 // Tracks which members a node or client can reach. It combines the transport's link events with the members' heartbeat responses.
 //
-// The class performs no I/O and reads no clock. The membership actor and CellLinks supply its inputs.
+// The class performs no I/O and reads no clock. MembershipTracker and CellLinks supply its inputs.
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Cluster;

@@ -26,6 +26,12 @@ internal interface IRecordStore
     /// </summary>
     CrashVector CrashVector { get; set; }
 
+    /// <summary>
+    /// Gets the sequence number of the last write batch that was synced to disk, or 0 if the store is not durable. The value
+    /// never decreases and can be read from any thread.
+    /// </summary>
+    ulong SyncedBatch => 0;
+
     /// <summary>Gets a value indicating whether anything was written since the last sync started.</summary>
     bool IsDirty { get; }
 

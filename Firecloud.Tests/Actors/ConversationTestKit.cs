@@ -4,6 +4,7 @@ using Akka.Event;
 using Akka.TestKit.Xunit2;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
@@ -155,6 +156,9 @@ public abstract class ConversationTestKit : TestKit
                 null,
                 epoch
             )
+            {
+                Limits = _node.Settings.Limits,
+            }
         );
     }
 
@@ -162,7 +166,7 @@ public abstract class ConversationTestKit : TestKit
     private protected void Install(ConfigurationRecord membership)
     {
         FollowMembership(membership);
-        SendLocal(new ConfigurationInstalled(membership, StoreOpened.From(Store)));
+        SendLocal(new ConfigurationInstalled(membership, new StoreOpened(Store, Store.EmptyReason)));
     }
 
     /// <summary>Switches the test probes to a new cluster configuration without notifying the actor under test.</summary>

@@ -2,6 +2,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Transport.Management;
 using Xunit;
@@ -20,11 +21,13 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
         var warnings = CreateTestProbe();
         Sys.EventStream.Subscribe(warnings, typeof(Warning));
         PeerDirectory.For(Sys).SetReachable(MembershipActors[1].Ref.Path.Address, true);
-        Start<MembershipActor>(Master, node => Props.Create(() => new MembershipActor(node, StoreOpened.From(Store))));
+        Start<MembershipActor>(Master, node =>
+            Props.Create(() => new MembershipActor(node, new StoreOpened(Store, Store.EmptyReason)))
+        );
         if (inNewEpoch)
             Install(Membership.Next(MembersReplacing(3), [2, 1, 1, 1]));
 
-        Advance(2 * MembershipActor.UnresponsiveTimeoutMs);
+        Advance(2 * MembershipTracker.UnresponsiveTimeoutMs);
 
         warnings.FishForMessage<Warning>(w => $"{w.Message}".StartsWith("F202 node1:1000", StringComparison.Ordinal));
     }
@@ -32,7 +35,9 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
     [Fact]
     public void MembershipActor_aligns_its_heartbeats_with_those_of_a_peer_after_half_of_the_idle_interval()
     {
-        Start<MembershipActor>(Master, node => Props.Create(() => new MembershipActor(node, StoreOpened.From(Store))));
+        Start<MembershipActor>(Master, node =>
+            Props.Create(() => new MembershipActor(node, new StoreOpened(Store, Store.EmptyReason)))
+        );
         Advance(1);
         var heartbeat = MembershipActors[1].ExpectMsg<Heartbeat>();
         for (var member = 1; member < MemberCount; member++)

@@ -104,7 +104,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         // same address.
         var watermarks = Cluster.Node(0).Counters.StoreWatermarks.ToArray();
         watermarks[3] = watermarks[3] with { Batch = watermarks[3].Batch + 1000 };
-        var heartbeat = new Heartbeat(3, watermarks[3].StoreId, NodeSettings.Fingerprint(Cluster.Node(0).Configuration))
+        var heartbeat = new Heartbeat(3, watermarks[3].StoreId, ClusterBootstrap.GetFingerprint(Cluster.Node(0).Configuration))
         {
             StoreWatermarks = watermarks,
         };

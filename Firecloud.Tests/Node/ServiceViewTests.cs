@@ -1,4 +1,5 @@
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -15,7 +16,10 @@ public sealed class ServiceViewTests
         new Votes([2, 1, 1, 1]),
         shards: 4
     );
-    private static readonly MembershipViewChanged Healthy = new(All, [], All, NodeState.Voting, 1, [], 1, [], null, 1);
+    private static readonly MembershipViewChanged Healthy = new(All, [], All, NodeState.Voting, 1, [], 1, [], null, 1)
+    {
+        Limits = new SizeLimits(1, 1),
+    };
 
     private readonly RedisListeners[] _listeners =
     [

@@ -4,6 +4,7 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Tests.Protocol;
@@ -237,12 +238,12 @@ public class NodeSettingsTests
             Read("firecloud.votes = [1,1,1,2]"),
             Read("firecloud.members = [\"b:2\", \"a:1\", \"c:3\", \"d:4\"]"),
         }
-            .Select(s => NodeSettings.Fingerprint(s.Configuration))
+            .Select(s => ClusterBootstrap.GetFingerprint(s.Configuration))
             .ToList();
         Assert.Equal(fingerprints.Count, fingerprints.Distinct().Count());
         Assert.Equal(
             fingerprints[0],
-            NodeSettings.Fingerprint(Read("firecloud.node = 3\nfirecloud.request-timeout = 1 s").Configuration)
+            ClusterBootstrap.GetFingerprint(Read("firecloud.node = 3\nfirecloud.request-timeout = 1 s").Configuration)
         );
     }
 

@@ -1,4 +1,5 @@
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -312,8 +313,8 @@ public class RecoveryTests
         var forced = new ConfigurationRecord(Make.Configuration(shards: 1)).WithEpoch(1 + Epochs.ForcedRecoveryJump);
 
         Assert.NotEqual(
-            NodeSettings.Fingerprint(forced.WithNewStores([3]).Configuration),
-            NodeSettings.Fingerprint(forced.WithNewStores([1, 2]).Configuration)
+            ClusterBootstrap.GetFingerprint(forced.WithNewStores([3]).Configuration),
+            ClusterBootstrap.GetFingerprint(forced.WithNewStores([1, 2]).Configuration)
         );
     }
 
