@@ -363,8 +363,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     private void OnMembershipViewChanged(MembershipViewChanged membership)
     {
-        var isForThisStoreAndEpoch = membership.StoreId == _store.Identity.Id && membership.Epoch == _replica.Epoch;
-        if (!isForThisStoreAndEpoch)
+        if (!membership.AppliesTo(_store.Identity.Id, _replica.Epoch))
             return;
         _voting = membership.Voting;
         CheckIfSuperseded();

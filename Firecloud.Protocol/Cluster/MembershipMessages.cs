@@ -72,6 +72,9 @@ internal sealed record MembershipViewChanged(
     /// <summary>Gets the members that requests avoid, because they are suspected or demoted.</summary>
     public MemberSet Avoided => Suspected | Demoted;
 
+    /// <summary>Returns false if the replica has replaced its store or installed an epoch since the view was created.</summary>
+    public bool AppliesTo(ulong storeId, uint epoch) => StoreId == storeId && Epoch == epoch;
+
     public CoordinatorView ToCoordinatorView(int self) =>
         new(Usable, Suspected, Demoted, WarmingUp.Without(self), Installing, Full, Budgets);
 

@@ -76,7 +76,10 @@ internal sealed class FaultInjector
                 Stops.Start(_random.OneIn(2) ? FindLatestOwner() : node);
                 break;
             case Faults.LoseState:
-                LoseState(node);
+                LoseState(node, node.LoseState);
+                break;
+            case Faults.RestoreOldCopy when node is { HasCompleteState: true, Store.SyncedBatch: > 1 }:
+                LoseState(node, node.RestoreOldCopy);
                 break;
             case Faults.WrongReachability:
                 InjectWrongView(_simulation.Endpoints[_random.Next(_simulation.Endpoints.Length)]);
@@ -161,7 +164,7 @@ internal sealed class FaultInjector
         node.Start();
         if (!node.IsUp)
             return; // The node is not a member, so it did not start.
-        node.SetView(_simulation.GetActualView(node.Id));
+        node.SetView(_simulation.GetReportedView(node.Id));
         ScheduleViewUpdates();
     }
 
@@ -199,9 +202,6 @@ internal sealed class FaultInjector
             if (isHealthy && endpoint is SimNode node)
                 node.SetFullDiskMembers([]);
         }
-        // With several cells, the final operations start when all moves have finished.
-        if (_simulation.Cells is null)
-            ScheduleFinalOperations();
     }
 
     private Predicate<int> ChooseHealthyNodes()
@@ -345,7 +345,7 @@ internal sealed class FaultInjector
         foreach (var endpoint in _simulation.Endpoints)
         {
             var hasCurrentDiskView = endpoint is not SimNode node || node.FullDiskMembers == _simulation.GetFullDiskMembers(node);
-            var hasCurrentView = endpoint.View == _simulation.GetActualView(endpoint.Id) && endpoint.Suspected.IsEmpty;
+            var hasCurrentView = endpoint.View == _simulation.GetReportedView(endpoint.Id) && endpoint.Suspected.IsEmpty;
             if (hasCurrentView && hasCurrentDiskView && endpoint.Links is not { HasOutdatedSession: true })
                 continue;
             var delay = 1 + _random.Next(2 * _simulation.Options.MeanDetectionDelayMs);
@@ -490,13 +490,13 @@ internal sealed class FaultInjector
         return votes.Sum() > 0 ? current.With(members, votes, current.Epoch) : null;
     }
 
-    private void LoseState(SimNode node)
+    private void LoseState(SimNode node, Action replaceStore)
     {
         if (!OthersAreQuorum(node))
             return;
         var wasUp = node.IsUp;
         LostDisks++;
-        node.LoseState();
+        replaceStore();
         _simulation.Workload.OnEndpointCrashed(node.Id);
         ScheduleViewUpdates();
         if (wasUp)

@@ -20,6 +20,7 @@ internal sealed class PlannedStops(Simulation simulation, Action<SimNode> termin
         if (!node.IsUp || IsPaused(node) || IsStopping(node))
             return;
         _started.Add((node, node.Incarnation));
+        node.Membership?.Apply(tracker => tracker.AnnounceShutdown());
         foreach (var member in node.Group.Nodes)
             Schedule(node, simulation.Random.Next(simulation.Options.MaxDelayMs), () => Demote(node, member));
         Schedule(node, simulation.Random.Next(MaxNoticePeriodMs), () => Poll(node));
@@ -31,7 +32,7 @@ internal sealed class PlannedStops(Simulation simulation, Action<SimNode> termin
 
     private void Demote(SimNode stopping, SimNode member)
     {
-        if (member.IsUp && !IsPaused(member) && simulation.Network.IsUp(stopping.Id, member.Id))
+        if (member is { IsUp: true, Membership: null } && !IsPaused(member) && simulation.Network.IsUp(stopping.Id, member.Id))
             member.SetView(member.View, member.Suspected.With(stopping.Slot));
     }
 

@@ -39,7 +39,7 @@ internal sealed class SimCellLinks
 
     /// <summary>Creates a node's response to a heartbeat.</summary>
     public static ConfigurationReply CreateHeartbeatResponse(SimNode node) =>
-        new(node.Slot, node.Configuration, new SizeLimits(1, 1), node.HasCompleteState);
+        new(node.Slot, node.Configuration, SimNode.Limits, node.CanVote);
 
     /// <summary>Exchanges the first heartbeats directly, bypassing the simulated network to save simulation events.</summary>
     public void Connect()

@@ -6,6 +6,7 @@ internal enum EventKind : byte
     Tick,
     Flush,
     Synced,
+    MembershipTick,
     Call,
     Fault,
     Restart,
@@ -35,6 +36,7 @@ internal enum EventKind : byte
 /// </param>
 internal readonly record struct SimEvent(EventKind Kind, int From, int To, object? Payload, int Incarnation)
 {
+    /// <summary>Gets the number of journal entries that a sync covers, or the <see cref="Packet.Sequence"/>.</summary>
     public int Number { get; init; }
 
     /// <summary>Gets the sender's epoch, if the event delivers a <see cref="Packet"/>.</summary>

@@ -46,7 +46,7 @@ internal sealed class SimHub(Simulation simulation, SimNode node, Replica replic
     {
         if (_configuration != node.Configuration)
             _hub.SetConfiguration(_configuration = node.Configuration, NowMs);
-        _hub.SetReachable(node.View);
+        _hub.SetReachable(node.Usable);
         _hub.OnTick(NowMs);
         Flush();
     }

@@ -69,7 +69,7 @@ internal sealed class SimMaster
 
     public void OnTick()
     {
-        _reconfigurator.OnTick(_node.ClockMs, _node.View - _node.Suspected);
+        _reconfigurator.OnTick(_node.ClockMs, _node.Usable - _node.Avoided);
         Flush();
     }
 

@@ -24,6 +24,9 @@ internal sealed record Packet(int From, int To, object Message, uint Epoch)
     /// </summary>
     public const int AnyIncarnation = -1;
 
+    /// <summary>Gets the position of the packet among all packets of the run, in the order in which they were sent.</summary>
+    public int Sequence { get; init; }
+
     /// <summary>
     /// Returns true if the message is addressed to the replica, or false if it is addressed to the coordinator.
     /// </summary>
@@ -40,6 +43,8 @@ internal sealed record Packet(int From, int To, object Message, uint Epoch)
                 or AgreementResponse
                 or ConfigurationUpdate
                 or ConfigurationUpdateRequest
+                or Heartbeat
+                or HeartbeatResponse
             );
 
     public override string ToString() => $"{From}->{To} {PacketFormatter.FormatMessage(Message)}";
@@ -49,6 +54,7 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
 {
     private readonly bool[,] _cut = new bool[endpointCount, endpointCount];
     private readonly long[,] _lastDue = new long[endpointCount, endpointCount];
+    private readonly int[,] _lastHeartbeatSequence = new int[endpointCount, endpointCount];
     private readonly List<Packet> _buffered = [];
 
     // The nonce of the latest recovery that each node has announced.
@@ -62,9 +68,9 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
     public long SentCount { get; private set; }
 
     /// <summary>
-    /// Gets a value indicating whether the network has stopped losing, duplicating, reordering and excessively delaying messages.
+    /// Gets or sets a value indicating whether the network delivers every message once, in order and without long delays.
     /// </summary>
-    public bool IsHealthy { get; private set; }
+    public bool IsHealthy { get; set; }
 
     /// <summary>
     /// Gets or sets the list that collects all sent packets when a script controls delivery. Null for random delivery.
@@ -121,6 +127,19 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
         && _recoveryNonces.TryGetValue(from, out var newest)
         && newest != registration.Nonce;
 
+    /// <summary>
+    /// Records the arrival of a message, and returns false for a heartbeat or a response that a later one has overtaken. The real
+    /// transport delivers them in order.
+    /// </summary>
+    public bool ArrivesInOrder(in SimEvent delivery)
+    {
+        if (delivery.Payload is not (Heartbeat or HeartbeatResponse))
+            return true;
+        ref var last = ref _lastHeartbeatSequence[delivery.From, delivery.To];
+        last = Math.Max(last, delivery.Number);
+        return last == delivery.Number;
+    }
+
     /// <summary>Encodes and decodes a message if the run serializes messages, and otherwise returns it unchanged.</summary>
     public object PassThroughCodec(object message) => _codec is null ? message : _codec.Decode(_codec.Encode(message));
 
@@ -135,7 +154,7 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
         simulation.Transactions?.Trees?.Invariants.OnMessageSent(message);
         if (from != to)
             message = PassThroughCodec(deltas ?? message);
-        var packet = new Packet(from, to, message, epoch);
+        var packet = new Packet(from, to, message, epoch) { Sequence = (int)SentCount };
         if (ScriptedPackets is not null)
         {
             ScriptedPackets.Add(packet);

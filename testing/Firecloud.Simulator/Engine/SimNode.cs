@@ -13,6 +13,12 @@ namespace Firecloud.Simulator.Engine;
 
 internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : ISimEndpoint
 {
+    /// <summary>The size limits that every node reports. No simulated request reaches them.</summary>
+    public static readonly SizeLimits Limits = new(MaxKeyBytes: 1 << 10, MaxValueBytes: 1 << 20);
+
+    // The round trip of a heartbeat adds to the uncertainty of another member's clock.
+    private const int RoundTripToleranceMs = 1000;
+
     private static readonly object[] Addresses = [.. Enumerable.Range(0, Simulation.MaxEndpoints).Select(i => (object)i)];
     private static readonly string[] Hosts = [.. Addresses.Select(a => $"host {a}")];
 
@@ -21,6 +27,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     private ConfigurationRecord? _joinConfiguration;
     private ClusterClock _clock = null!;
 
+    // True if the node is an initial member and has never lost a store, so that it may vote without a recovery.
+    private bool _hasInitialStore = SimGroup.SlotOf(group.First.Configuration, id) >= 0;
+
     public int Id => id;
     public Simulation Simulation => simulation;
     public IRecordStore Store { get; private set; } = null!;
@@ -28,6 +37,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     public SimGroup Group => group;
     public SimMaster Master { get; private set; } = null!;
     public SimCellLinks? Links { get; private set; }
+
+    /// <summary>Gets the host of the node's heartbeats, or null if the simulator sets the node's view directly.</summary>
+    public SimMembership? Membership { get; private set; }
 
     /// <summary>Gets the host of the node's range reader, or null if the run has no range reads.</summary>
     public SimRangeHost? Ranges { get; private set; }
@@ -50,7 +62,14 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     /// Gets a value indicating whether the node's state is complete. A node that has lost its state must not vote until it has
     /// recovered.
     /// </summary>
-    public bool HasCompleteState { get; private set; } = SimGroup.SlotOf(group.First.Configuration, id) >= 0;
+    public bool HasCompleteState { get; private set; } =
+        !simulation.Options.ExchangesHeartbeats && SimGroup.SlotOf(group.First.Configuration, id) >= 0;
+
+    /// <summary>Gets a value indicating whether the node's store has been rolled back to an earlier state.</summary>
+    public bool HasOldCopy { get; private set; }
+
+    /// <summary>Gets a value indicating whether the node considers itself a voting member.</summary>
+    public bool CanVote => Membership is null ? HasCompleteState : Membership.View?.State == NodeState.Voting;
 
     /// <summary>
     /// Gets or sets a value indicating whether the node recovers from the other members after it loses its state.
@@ -59,6 +78,12 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
 
     public MemberSet View { get; private set; }
     public MemberSet Suspected { get; private set; }
+
+    /// <summary>Gets the members that the node considers reachable and able to vote.</summary>
+    public MemberSet Usable => Membership is null ? View : Membership.View?.Usable ?? [];
+
+    /// <summary>Gets the members that the node considers suspected or demoted.</summary>
+    public MemberSet Avoided => Membership is null ? Suspected : Membership.View?.Avoided ?? [];
 
     /// <summary>
     /// Gets the number of times that the node has crashed. Events that were scheduled for an earlier incarnation are discarded.
@@ -96,6 +121,11 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
 
     public ClusterTime ClusterTime => _clock.Read(ClockMs, WallMs);
 
+    /// <summary>Gets the largest error at which the node uses its wall clock. Two clocks within the skew must agree.</summary>
+    public long ClockToleranceMs =>
+        (2L * simulation.Options.MaxClockSkewMs)
+        + (simulation.Options is { ExchangesHeartbeats: true, NodeWithWrongClock: null } ? RoundTripToleranceMs : 0);
+
     /// <summary>Gets a value indicating whether the node has ever known clocks that disagree and no majority.</summary>
     public bool HadUncertainTime { get; private set; }
 
@@ -108,8 +138,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             ClockErrorMs = simulation.Random.Next(-skew, skew + 1);
         if (id == simulation.Options.NodeWithWrongClock)
             StepClock();
-        // Two clocks within the permitted skew must agree.
-        _clock = new ClusterClock(2L * simulation.Options.MaxClockSkewMs, simulation.Rules);
+        _clock = new ClusterClock(ClockToleranceMs, simulation.Rules);
         InstalledConfiguration = new[] { Store?.Configuration, _joinConfiguration, group.First }.MaxBy(r =>
             (r?.Configuration.Epoch ?? 0, r?.Revision ?? 0)
         )!;
@@ -120,17 +149,17 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         // configuration to disk and reporting it.
         group.OnInstalled(InstalledConfiguration);
         // A store whose recovery was interrupted counts as lost.
-        if (Store is null || !HasCompleteState)
+        if (Store is null || (!HasCompleteState && !simulation.Options.ExchangesHeartbeats))
             CreateEmptyStore();
+        else if (Store.Identity.IsRecovering)
+            DiscardStore(isWiped: false);
         // Discard a store that belongs to an earlier membership of this node, because that state must not be used for voting.
         if (
-            HasCompleteState
-            && !simulation.Rules.Reconfiguration.IsStoreOf(Store!.Identity.JoinedInEpoch, Configuration.Members[Slot])
+            Store!.Identity.IsComplete
+            && !simulation.Rules.Reconfiguration.IsStoreOf(Store.Identity.JoinedInEpoch, Configuration.Members[Slot])
         )
-        {
-            HasCompleteState = false;
-            CreateEmptyStore();
-        }
+            DiscardStore(isWiped: true);
+        Membership = simulation.Options.ExchangesHeartbeats ? new SimMembership(simulation, this, _clock) : null;
         Coordinator = new Coordinator(
             Configuration,
             Slot,
@@ -140,7 +169,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             simulation.Rules
         )
         {
-            IsReady = true,
+            IsReady = Membership is null,
         };
         Coordinator.Gateway.RequestCompleted = simulation.Lifetimes.OnCompleted;
         Coordinator.SetTime(ClusterTime);
@@ -182,9 +211,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     /// </summary>
     public void LoseStore()
     {
-        HasCompleteState = false;
-        CreateEmptyStore();
+        DiscardStore(isWiped: false);
         StartReplica();
+        Membership?.OnStoreReplaced();
     }
 
     public void EnsureTickingIfBusy() => Scheduler.EnsureTickingIfBusy();
@@ -224,6 +253,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         Links?.OnHomePlacement(record.Configuration.Placement);
         Master.OnConfigurationInstalled(record);
         Ranges?.OnConfigurationInstalled();
+        Membership?.OnConfigurationInstalled();
         if (isNewEpoch)
             simulation.ScheduleHeartbeats(group);
         if (Links is not null)
@@ -246,8 +276,17 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     public void LoseState()
     {
         Crash();
+        DiscardStore(isWiped: true);
+    }
+
+    /// <summary>Crashes the node and replaces its store with a copy from a random earlier time.</summary>
+    public void RestoreOldCopy()
+    {
+        Crash();
         HasCompleteState = false;
-        CreateEmptyStore();
+        HasOldCopy = true;
+        _hasInitialStore = false;
+        ((SimStore)Store).RollBack(entryCount: simulation.Random.Next(1, (int)Store.SyncedBatch));
     }
 
     /// <summary>Erases the store of a stopped node whose whole cell has lost state.</summary>
@@ -262,16 +301,25 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     {
         HasCompleteState = true;
         simulation.CheckDurability();
+        Membership?.Apply(tracker => tracker.OnRecoveryProgress(null));
         _replica.SetView(ClockMs);
+        simulation.ScheduleViewUpdates();
+    }
+
+    /// <summary>Handles the replica's report that it has stored the identity of a cluster without a recovery.</summary>
+    public void OnIdentitySynced()
+    {
+        HasCompleteState = _hasInitialStore;
+        Membership!.Apply(tracker => tracker.OnIdentitySynced());
         simulation.ScheduleViewUpdates();
     }
 
     /// <summary>Marks the store as complete after a script has filled it directly from the other nodes.</summary>
     public void MarkStateComplete()
     {
-        SyncImmediately();
         HasCompleteState = true;
         Store.Identity = CreateCompleteIdentity();
+        SyncImmediately();
         _replica.SetView(ClockMs);
     }
 
@@ -280,6 +328,11 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         if (message is ReplicaConfigurationInstalled installed)
         {
             OnConfigurationInstalled(installed.Record);
+            return;
+        }
+        if (message is ConfigurationReply reply && Membership is not null)
+        {
+            Membership.OnConfigurationReply(from, reply);
             return;
         }
         var isReplicaPage = _replica.IsOwnPage(message);
@@ -307,12 +360,18 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             && message is not SimHub.GetCompleted
         )
         {
-            HandleEpochMismatch(from, epoch, localEpoch);
+            // A real node responds only to a heartbeat. Without heartbeats, any message stands in for one.
+            if (Membership is null || message is Heartbeat)
+                HandleEpochMismatch(from, epoch, localEpoch);
             return;
         }
         switch (message)
         {
+            case Heartbeat or HeartbeatResponse:
+                Membership!.OnHeartbeatMessage(message);
+                return;
             case ConfigurationUpdate update:
+                Membership?.Apply(tracker => tracker.OnConfigurationUpdate(update.Record.Configuration));
                 if (simulation.Cells?.Faults.MissesConfiguration(this, update.Record) != true)
                     InstallConfiguration(update.Record);
                 return;
@@ -349,15 +408,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     {
         if (from == id || from >= simulation.NodeCount)
             return;
-        if (epoch < localEpoch)
-            simulation.Network.Send(id, from, new ConfigurationUpdate(InstalledConfiguration), localEpoch);
-        else
-            simulation.Network.Send(
-                id,
-                from,
-                new ConfigurationUpdateRequest(Configuration.Epoch, InstalledConfiguration.Revision),
-                localEpoch
-            );
+        simulation.Network.Send(id, from, MembershipTracker.RespondToOtherEpoch(InstalledConfiguration, epoch), localEpoch);
     }
 
     /// <summary>Sends a message to the member with the given index in this node's configuration.</summary>
@@ -426,10 +477,16 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     {
         var lost = ((View - view) | (suspected - Suspected)).Without(Slot) & Configuration.Votes.AllMembers;
         (View, Suspected) = (view, suspected);
-        SampleClocks(view.With(Slot) & Configuration.Votes.AllMembers);
+        if (Membership is null)
+            SampleClocks(view.With(Slot) & Configuration.Votes.AllMembers);
         Scheduler.BeforeInput();
         foreach (var member in lost)
             Coordinator!.OnPeerSilent(Addresses[SimGroup.NodeAt(Configuration, member)]);
+        if (Membership is not null)
+        {
+            Membership.SetLinks(view, suspected);
+            return;
+        }
         var demoted = simulation.Options.InjectsDemotions ? suspected : [];
         var next = new CoordinatorView(
             view,
@@ -440,7 +497,19 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             FullDiskMembers,
             Budgets
         );
-        Coordinator!.SetView(_hints?.Draw(this, next) ?? next);
+        ApplyView(next);
+    }
+
+    public void OnMembershipViewChanged(MembershipViewChanged view)
+    {
+        Scheduler.BeforeInput();
+        Coordinator!.IsReady = view.State != NodeState.Waiting;
+        ApplyView(view.ToCoordinatorView(Slot));
+    }
+
+    private void ApplyView(CoordinatorView view)
+    {
+        Coordinator!.SetView(_hints?.Draw(this, view) ?? view);
         _replica.SetView(ClockMs);
         Scheduler.AfterInput();
         Ranges?.OnViewChanged();
@@ -453,11 +522,15 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         foreach (var member in reachable)
             _clock.OnSample(member, simulation.Nodes[SimGroup.NodeAt(Configuration, member)].WallMs, ClockMs, ClockMs);
         _clock.Update(Configuration.Votes.AllMembers, reachable);
-        HadUncertainTime |= ClusterTime.LatestMs - ClusterTime.EarliestMs > 2L * simulation.Options.MaxClockSkewMs;
+        OnClusterTimeUpdated();
     }
+
+    public void OnClusterTimeUpdated() =>
+        HadUncertainTime |= ClusterTime.LatestMs - ClusterTime.EarliestMs > 2L * simulation.Options.MaxClockSkewMs;
 
     public void SetFullDiskMembers(MemberSet members)
     {
+        Membership?.OnDiskSpaceChanged();
         if (members.IsEmpty && FullDiskMembers.IsEmpty)
             return;
         FullDiskMembers = members;
@@ -541,7 +614,16 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             disk.MarkSynced(disk.WrittenCount);
     }
 
-    private void CreateEmptyStore()
+    // A wiped disk, unlike a store that was moved aside, has no trace of the earlier store.
+    private void DiscardStore(bool isWiped)
+    {
+        HasCompleteState = false;
+        HasOldCopy = false;
+        _hasInitialStore = false;
+        CreateEmptyStore(replacesLostStore: !isWiped);
+    }
+
+    private void CreateEmptyStore(bool replacesLostStore = false)
     {
         Store =
             simulation.Options.MaxSyncTimeMs > 0
@@ -549,6 +631,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
                 : SimStore.CreateInMemory(simulation.Options.Shards, Votes.MaxMembers, simulation.Rules);
         if (HasCompleteState)
             Store.Identity = CreateCompleteIdentity();
+        else if (simulation.Options.ExchangesHeartbeats)
+            Store.Identity = new StoreIdentity(simulation.Random.NextUInt64() | 1) { ReplacesLostStore = replacesLostStore };
+        SyncImmediately();
     }
 
     private StoreIdentity CreateCompleteIdentity() =>

@@ -64,7 +64,7 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
 
     public void OnViewChanged()
     {
-        _reader.SetView(node.View & node.Configuration.Votes.AllMembers, node.Suspected, node.ClockMs);
+        _reader.SetView(node.Usable & node.Configuration.Votes.AllMembers, node.Avoided, node.ClockMs);
         Flush();
     }
 

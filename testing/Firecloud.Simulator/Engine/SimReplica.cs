@@ -117,19 +117,20 @@ internal sealed class SimReplica
     public void SetView(long clockMs)
     {
         _replica.DiskSpace = _node.DiskSpace;
+        if (_node.Membership is null)
+            _replica.SetView(CreateOracleView(), clockMs);
+        else if (_node.Membership.View is { } view && view.AppliesTo(_node.Store.Identity.Id, Epoch))
+            _replica.SetView(view.ToReplicaView(), clockMs);
+        Flush();
+    }
+
+    private ReplicaView CreateOracleView()
+    {
         var state =
             _node.HasCompleteState ? NodeState.Voting
             : _node.RecoversLostState ? NodeState.Recovering
             : NodeState.Waiting;
-        _replica.SetView(
-            new ReplicaView(state, _node.View, _node.View, _node.FullDiskMembers)
-            {
-                ClusterId = ClusterId,
-                Budgets = _node.Budgets,
-            },
-            clockMs
-        );
-        Flush();
+        return new(state, _node.View, _node.View, _node.FullDiskMembers) { ClusterId = ClusterId, Budgets = _node.Budgets };
     }
 
     public void OnTick(long clockMs)
@@ -206,6 +207,9 @@ internal sealed class SimReplica
         {
             case RecoveryCompleted:
                 _node.OnRecoveryCompleted();
+                break;
+            case ClusterIdentitySynced:
+                _node.OnIdentitySynced();
                 break;
             case IngestReply reply:
                 _simulation.Network.Send(_node.Id, SimGroup.NodeOf(reply.To), reply.Ack, _replica.Epoch);

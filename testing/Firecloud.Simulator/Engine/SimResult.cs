@@ -193,6 +193,8 @@ internal sealed partial class Simulation
     {
         if (!_faults.CanMakeProgress || !HasHealthyQuorum)
             return null;
+        if (!_hasStartedFinalWork && FindWrongView() is { } node)
+            return $"Node {node.Id} in epoch {node.Configuration.Epoch} considers {node.Usable} usable instead of {GetActualView(node.Id)}.";
         if (Cells is { Operator.IsFinished: false })
             return $"{Cells.FindUnfinishedWork()} The cluster had healed {LivenessTimeoutMs} ms earlier.";
         if (_workload.Unfinished is { } call)

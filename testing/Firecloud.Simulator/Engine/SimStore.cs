@@ -24,6 +24,8 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
         public bool OmitsIndexRow { get; init; }
 
         public ConfigurationRecord? Configuration { get; init; }
+
+        public StoreIdentity? Identity { get; init; }
     }
 
     private readonly List<Entry> _journal = [];
@@ -38,7 +40,14 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     public static MemoryRecordStore CreateInMemory(int shards, int members, Rules rules) =>
         new(shards, members) { AllowsBallotAbovePromise = rules.Ballots is CopyWithoutPromise };
 
-    public StoreIdentity Identity { get; set; } = new(1);
+    public StoreIdentity Identity
+    {
+        get => _store.Identity;
+        set => Write(new Entry { Identity = value });
+    }
+
+    /// <summary>Gets the number of synced journal entries, which serves as the number of the last synced batch.</summary>
+    public ulong SyncedBatch => (ulong)_syncedCount;
 
     public CrashVector CrashVector
     {
@@ -142,6 +151,13 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
         return true;
     }
 
+    /// <summary>Replaces the content with a copy that was taken after the given number of journal entries.</summary>
+    public void RollBack(int entryCount)
+    {
+        _syncedCount = entryCount;
+        Crash();
+    }
+
     private bool OmitsIndexRow(in StoredRecord stored) =>
         rules.Ranges is CopyWithoutIndexRow && (stored.IsUnaccepted || Identity.IsRecovering);
 
@@ -155,6 +171,8 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     {
         if (entry.CrashVector is not null)
             _store.CrashVector = entry.CrashVector;
+        else if (entry.Identity is not null)
+            _store.Identity = entry.Identity;
         else if (entry.Configuration is not null)
             _store.Configuration = entry.Configuration;
         else if (!entry.PurgeWatermark.IsNone)

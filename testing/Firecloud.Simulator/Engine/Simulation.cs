@@ -8,6 +8,7 @@
 //
 // All randomness comes from SimRandom and all time comes from the event queue, so a seed always produces the same run. Compare
 // TraceHash to verify that two runs were identical.
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -50,6 +51,7 @@ internal sealed partial class Simulation
     private readonly ClientDepartures? _departures;
     private ulong _eventSequence;
     private long _healedAtMs = -1;
+    private bool _hasStartedFinalWork;
     private int _maxEvents = MaxEvents;
 
     /// <summary>Creates a simulation run whose configuration is generated from a seed.</summary>
@@ -96,13 +98,7 @@ internal sealed partial class Simulation
         Transactions = Options.TransactionRate > 0 || Options.HasGroups ? new TransactionWorkload(this) : null;
         foreach (var node in Nodes)
             node.Start();
-        foreach (var endpoint in Endpoints)
-        {
-            if (!endpoint.IsUp)
-                continue;
-            endpoint.Links?.Connect();
-            endpoint.SetView(endpoint.Configuration.Votes.AllMembers);
-        }
+        Connect(Options.ExchangesHeartbeats ? Nodes : Endpoints);
     }
 
     public ulong Seed { get; }
@@ -155,6 +151,9 @@ internal sealed partial class Simulation
     /// <summary>Gets the number of times that a node has lost its store.</summary>
     public int LostDisks => _faults.LostDisks;
 
+    /// <summary>Gets or sets the number of times that a node has found its store to be an old copy.</summary>
+    public int DetectedOldCopies { get; set; }
+
     /// <inheritdoc cref="PlannedStops.CompletedCount"/>
     public int CompletedStops => _faults.Stops.CompletedCount;
 
@@ -188,6 +187,8 @@ internal sealed partial class Simulation
         _maxEvents = Cells is null ? MaxEvents : MaxEventsWithMoves;
         try
         {
+            if (Options.ExchangesHeartbeats)
+                Bootstrap();
             _workload.Start();
             _faults.Start();
             _ownerFailures?.Start();
@@ -204,6 +205,28 @@ internal sealed partial class Simulation
             return new SimResult(this, isAssertion ? FailureKind.AssertionFailed : FailureKind.Aborted, e.ToString());
         }
         return SimResult.Evaluate(this, _healedAtMs >= 0);
+    }
+
+    private static void Connect(IEnumerable<ISimEndpoint> endpoints)
+    {
+        foreach (var endpoint in endpoints.Where(endpoint => endpoint.IsUp))
+        {
+            endpoint.Links?.Connect();
+            endpoint.SetView(endpoint.Configuration.Votes.AllMembers);
+        }
+    }
+
+    // Most runs are shorter than a bootstrap, so their calls and faults start after it.
+    private void Bootstrap()
+    {
+        var members = Array.FindAll(Nodes, node => node.IsUp);
+        if (!Options.InterruptsBootstrap)
+        {
+            Network.IsHealthy = true;
+            RunUntil(() => Array.TrueForAll(members, node => node.Usable == Configuration.Votes.AllMembers));
+            Network.IsHealthy = false;
+        }
+        Connect(Endpoints.Skip(NodeCount));
     }
 
     /// <summary>Processes events until the condition holds or no event is left.</summary>
@@ -227,7 +250,7 @@ internal sealed partial class Simulation
     public void DeliverAfter(long delayMs, Packet packet, int incarnation) =>
         Schedule(
             delayMs,
-            new SimEvent(EventKind.Deliver, packet.From, packet.To, packet.Message, incarnation) { Epoch = packet.Epoch }
+            new SimEvent(EventKind.Deliver, packet.From, packet.To, packet.Message, incarnation) { Epoch = packet.Epoch, Number = packet.Sequence }
         );
 
     public void OnCallCompleted(SimCall call, in OperationResult result)
@@ -306,6 +329,15 @@ internal sealed partial class Simulation
             && (node.Id == endpoint || Network.IsUpBothWays(endpoint, node.Id));
     }
 
+    /// <summary>
+    /// Returns the view that a perfect failure detector would report to an endpoint. A node with heartbeats learns only which
+    /// links work.
+    /// </summary>
+    public MemberSet GetReportedView(int endpoint) =>
+        Endpoints[endpoint] is SimNode { Membership: not null } node
+            ? Group.GetSlots(node.Configuration, other => other.IsUp && Network.IsUpBothWays(endpoint, other.Id))
+            : GetActualView(endpoint);
+
     /// <summary>Returns the members in the node's configuration whose disks are full.</summary>
     public MemberSet GetFullDiskMembers(SimNode node) => Group.GetSlots(node.Configuration, n => n.DiskSpace.IsFull);
 
@@ -342,7 +374,8 @@ internal sealed partial class Simulation
             || !_faults.CanMakeProgress
             || (Cells is not null && !HasHealthyQuorum)
             || (
-                Cells is not { Operator.IsFinished: false }
+                _hasStartedFinalWork
+                && Cells is not { Operator.IsFinished: false }
                 && _workload.IsFinished
                 && Watcher is not { IsDone: false }
                 && Ranges?.Unfinished is null
@@ -405,7 +438,7 @@ internal sealed partial class Simulation
         switch (simEvent.Kind)
         {
             case EventKind.Deliver:
-                if (endpoint!.IsUp && !Network.IsFromOldSession(simEvent.From, simEvent.Payload))
+                if (endpoint!.IsUp && !Network.IsFromOldSession(simEvent.From, simEvent.Payload) && Network.ArrivesInOrder(simEvent))
                     endpoint.Deliver(simEvent.From, simEvent.Payload!, simEvent.Epoch);
                 break;
             case EventKind.Tick:
@@ -416,6 +449,9 @@ internal sealed partial class Simulation
                 break;
             case EventKind.Synced:
                 Nodes[simEvent.To].OnSyncCompleted(simEvent.Payload!, simEvent.Number);
+                break;
+            case EventKind.MembershipTick:
+                Nodes[simEvent.To].Membership!.OnTick();
                 break;
             case EventKind.Call:
                 _workload.CallNext();
@@ -465,10 +501,49 @@ internal sealed partial class Simulation
                 _healedAtMs = NowMs;
                 Cells?.Faults.Heal();
                 _faults.Heal();
-                Ranges?.StartFinalScan();
-                Transactions?.ScheduleFinalWork();
+                if (Options.ExchangesHeartbeats)
+                    AwaitViews(MembershipTracker.IdleHeartbeatIntervalMs + 2 * MembershipTracker.HeartbeatIntervalMs);
+                else
+                    StartFinalWork();
                 break;
         }
+    }
+
+    // The first delay includes a round of heartbeats, so that no heartbeat that was lost earlier can still time out.
+    private void AwaitViews(int delayMs)
+    {
+        Schedule(delayMs, new SimEvent(EventKind.FaultStep, 0, 0, (Action)Poll, -1));
+
+        void Poll()
+        {
+            // An empty node that is not a member waits until it is added, so the operator must stop it.
+            foreach (var node in Nodes.Where(node => node is { IsUp: true, Store.Identity.IsComplete: false }))
+            {
+                if (SimGroup.SlotOf(Group.Newest.Configuration, node.Id) != node.Slot)
+                    Remove(node);
+            }
+            if (FindWrongView() is null)
+                StartFinalWork();
+            else
+                AwaitViews(MembershipTracker.HeartbeatIntervalMs);
+        }
+    }
+
+    // Returns a healthy node whose epoch or whose usable members differ from the truth, or null.
+    private SimNode? FindWrongView() =>
+        Array.Find(Nodes, node =>
+            _workload.Healthy[node.Id]
+            && (node.Configuration.Epoch != Group.Newest.Configuration.Epoch || node.Usable != GetActualView(node.Id))
+        );
+
+    private void StartFinalWork()
+    {
+        _hasStartedFinalWork = true;
+        // With several cells, the final operations start when all moves have finished.
+        if (Cells is null && _faults.CanMakeProgress)
+            ScheduleFinalOperations();
+        Ranges?.StartFinalScan();
+        Transactions?.ScheduleFinalWork();
     }
 
     /// <summary>
@@ -479,8 +554,8 @@ internal sealed partial class Simulation
         if (!endpoint.IsUp)
             return;
         (endpoint as SimNode)?.UpdateSessions(); // A client updates its sessions together with its view.
-        endpoint.SetView(GetActualView(endpoint.Id));
-        if (!Options.AllowsReconfiguration)
+        endpoint.SetView(GetReportedView(endpoint.Id));
+        if (!Options.AllowsReconfiguration || endpoint is SimNode { Membership: not null })
             return;
         var known = (endpoint as SimNode)?.InstalledConfiguration;
         foreach (var node in endpoint.Group.Nodes)
@@ -504,9 +579,9 @@ internal sealed partial class Simulation
     {
         if (Cells?.Faults.IsIsolatedUnawares(endpoint) == true)
             return;
-        if (Options.AllowsReconfiguration)
+        if (Options.AllowsReconfiguration || Options.ExchangesHeartbeats)
             ExchangeHeartbeats(endpoint);
-        var view = GetActualView(endpoint.Id);
+        var view = GetReportedView(endpoint.Id);
         if (endpoint.IsUp && (endpoint.View != view || !endpoint.Suspected.IsEmpty || endpoint is SimClient))
             endpoint.SetView(view);
         if (endpoint is SimNode { IsUp: true } node && node.FullDiskMembers != GetFullDiskMembers(node))

@@ -47,4 +47,10 @@ internal enum StateInvariant
 
     /// <summary>The key index of every store lists exactly the keys of the store's records, in ascending order.</summary>
     IndexListsAllRecords,
+
+    /// <summary>A node that has lost its store, or runs on an old copy of it, does not vote until it has recovered.</summary>
+    OnlyCompleteStoresVote,
+
+    /// <summary>A node never mistakes a complete store for an old copy, or for one that a second process uses.</summary>
+    CompleteStoresAreUsed,
 }

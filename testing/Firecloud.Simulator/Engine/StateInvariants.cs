@@ -431,7 +431,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             );
     }
 
-    private void ReportViolation(StateInvariant invariant, string details)
+    public void ReportViolation(StateInvariant invariant, string details)
     {
         _violatedMask |= 1 << (int)invariant;
         if (FirstViolated is null)

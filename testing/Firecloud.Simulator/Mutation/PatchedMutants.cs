@@ -40,6 +40,30 @@ internal static class PatchedMutants
             new Patch("if ([|!gateway.MayHaveAbandoned(request)|])", "true")
         ),
         Create(
+            "VoteWithAnyEmptyStore",
+            "An empty store votes like an initial one, without a recovery.",
+            Swarms.Restarting,
+            new Patch("[|initialStoreIds[_self] == _storeId|]", "true")
+        ),
+        Create(
+            "BootstrapOverRunningCluster",
+            "An empty member 0 bootstraps a second cluster as soon as another empty member responds.",
+            Swarms.Restarting,
+            new Patch("if ([|i != _self && !_isEmpty[i]|]) return;", "false")
+        ),
+        Create(
+            "VoteBeforeStoreIsVerified",
+            "A restarted member votes before a quorum has confirmed that its store is current.",
+            Swarms.Restarting,
+            new Patch("[|_votes.IsQuorum(_responded.With(_self))|]", "true")
+        ),
+        Create(
+            "IgnoreNewerBatch",
+            "A member votes with an old copy of its store, although another member knows of a later write.",
+            Swarms.Restarting,
+            new Patch("[|response.NewestBatch > synced|]", "false")
+        ),
+        Create(
             "DeltaOnWrongBase",
             "A replica applies a delta to whichever version of the base it has.",
             TreeSwarms.AllFaults,

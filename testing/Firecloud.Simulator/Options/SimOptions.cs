@@ -70,6 +70,9 @@ internal enum Faults
 
     /// <summary>A node announces its shutdown, completes its writes, gives up its shards and restarts.</summary>
     PlannedStop = 524288,
+
+    /// <summary>A node restarts on an old copy of its store. Only runs with heartbeats can detect this fault.</summary>
+    RestoreOldCopy = 1048576,
 }
 
 internal sealed record SimOptions
@@ -151,6 +154,15 @@ internal sealed record SimOptions
 
     /// <summary>Gets the mean time, in milliseconds, that an endpoint takes to detect a change in reachability.</summary>
     public int MeanDetectionDelayMs { get; init; } = 100;
+
+    /// <summary>
+    /// Gets a value indicating whether the nodes start empty and derive their views from real heartbeats. Otherwise, the
+    /// simulator sets the views directly.
+    /// </summary>
+    public bool ExchangesHeartbeats { get; init; }
+
+    /// <summary>Gets a value indicating whether the calls and faults of a run with heartbeats start before the bootstrap.</summary>
+    public bool InterruptsBootstrap { get; init; }
 
     /// <summary>Gets the maximum duration of a disk sync, in milliseconds. If 0, every write is durable immediately.</summary>
     public int MaxSyncTimeMs { get; init; }
@@ -350,6 +362,23 @@ internal sealed record SimOptions
     /// <summary>Returns the default options, which have no faults or expirations, with the mechanisms of the same seed.</summary>
     public SimOptions WithDefaultScenario() => new SimOptions { Seed = Seed }.WithMechanisms();
 
+    /// <summary>Enables heartbeats in half of the runs with one cell. Call this method after a swarm has set the other options.</summary>
+    public SimOptions WithDrawnHeartbeats()
+    {
+        var hasHeartbeats = ExchangesHeartbeats || (Cells is null && Draw(nameof(ExchangesHeartbeats)).OneIn(2));
+        if (!hasHeartbeats)
+            return this;
+        var hasRandomFaults = MeanFaultIntervalMs > 0 && FaultFreeLatencyLimitMs == 0 && OwnerFailures is null;
+        return this with
+        {
+            ExchangesHeartbeats = true,
+            InterruptsBootstrap = hasRandomFaults && Draw(nameof(InterruptsBootstrap)).OneIn(8),
+            Faults = Faults.HasFlag(Faults.LoseState) ? Faults | Faults.RestoreOldCopy : Faults,
+            RecoversLostState = true,
+            MaxSyncTimeMs = Math.Max(1, MaxSyncTimeMs), // Only a store with syncs numbers its batches.
+        };
+    }
+
     private SimRandom Draw(string option) => SimRandom.ForOption(Seed, option);
 
     private SimOptions WithScenario() =>
@@ -457,7 +486,7 @@ internal sealed record SimOptions
         $"votes={string.Join(',', Votes)} shards={Shards} keys={Keys} hot={HotKeyShare} clients={Clients} operations={Operations}/{MeanCallIntervalMs} ms "
         + $"weights={string.Join(',', Weights)} affinity={EndpointAffinity} timeout={MeanTimeoutMs} resubmit={ResubmitRate} undo={UndoRate}\n  "
         + $"delay={MaxDelayMs} local={MaxLocalDelayMs} loss={LossRate} duplicates={DuplicateRate} late={ExtraDelayRate:f3}/{MaxExtraDelayMs} ms fifo={Fifo} "
-        + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
+        + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} heartbeats={ExchangesHeartbeats}/{InterruptsBootstrap} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
         + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
         + $"commitFaults={CommitFaultRate} mode={PreferredMode} hints={DrawsHints} reads={ReadOnlyBatchRate} unordered={UnorderedRate} "

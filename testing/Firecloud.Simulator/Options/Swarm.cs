@@ -31,6 +31,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         var focused = Focus(SimOptions.Generate(seed), random);
         if (VariesVotes && random.OneIn(4))
             focused = focused with { Votes = random.Pick(VoteDistributions) };
+        focused = focused.WithDrawnHeartbeats();
         // Let each coordinator track more request senders (gateways) than there are nodes. Otherwise, a coordinator could evict a
         // gateway before each of its retries, so that its request would never complete.
         return this == Swarms.GatewayEviction || this == OverloadSwarms.Eviction

@@ -192,6 +192,28 @@ internal static class Swarms
             }
         );
 
+    /// <summary>
+    /// Gets the swarm in which nodes restart with their store, an old copy of it or an empty one, and learn from heartbeats whether
+    /// they may vote.
+    /// </summary>
+    public static Swarm Restarting { get; } =
+        new("heartbeats", (options, r) =>
+            WithContention(options) with
+            {
+                ExchangesHeartbeats = true,
+                Operations = 30,
+                MeanCallIntervalMs = r.Pick(40, 100),
+                Faults =
+                    Faults.RestoreOldCopy
+                    | Faults.LoseState
+                    | Faults.Crash
+                    | Faults.Heal
+                    | (options.Faults & (Faults.CutLinks | Faults.Partition | Faults.Pause))
+                    | (r.OneIn(2) ? Faults.CorruptStore : 0),
+                MeanFaultIntervalMs = r.Pick(60, 200),
+            }
+        );
+
     /// <summary>Gets the swarm in which restores raise the epoch and range reads confirm the new epoch.</summary>
     public static Swarm Restoring { get; } =
         new("restore", (options, r) =>
@@ -498,6 +520,7 @@ internal static class Swarms
         Demoting,
         Stopping,
         HotKey,
+        Restarting,
     ];
 
     /// <summary>Gets every swarm.</summary>
