@@ -169,7 +169,7 @@ internal sealed class AntiEntropy(
             _missingRecords[lost] = 0;
         _reachable = members;
         if (_currentPeer >= 0 && !members.Contains(_currentPeer))
-            FinishComparison(limits.PauseMs);
+            FinishComparison();
     }
 
     public void OnTick(long nowMs)
@@ -185,7 +185,7 @@ internal sealed class AntiEntropy(
         if (nowMs > _responseDueMs)
         {
             _window.OnWaited(nowMs - _allowance.StartedMs);
-            FinishComparison(limits.PauseMs);
+            FinishComparison();
         }
         if (_currentPeer >= 0)
             return;
@@ -236,7 +236,7 @@ internal sealed class AntiEntropy(
             _nextPassMs = _nowMs + PassBackoffFactor * (_nowMs - _passStart.StartedMs);
         Array.Clear(_missingRecords);
         Pass = null;
-        FinishComparison(limits.PauseMs); // The repair pass has made the sample obsolete.
+        FinishComparison(); // The repair pass has made the sample obsolete.
         _nextComparisonMs = 0;
     }
 
@@ -248,7 +248,7 @@ internal sealed class AntiEntropy(
             RequestId = request.Id,
             HurriesUntilMs = _nowMs + AgreementHurryMs,
         };
-        FinishComparison(limits.PauseMs); // Its hashes may predate the members' promises.
+        FinishComparison(); // Its hashes may predate the members' promises.
     }
 
     // ---- Handling requests from other replicas ----
@@ -306,7 +306,7 @@ internal sealed class AntiEntropy(
         if (leaves.Length == 0)
         {
             _missingRecords[response.From] = 0;
-            FinishComparison(limits.PauseMs);
+            FinishComparison();
             return;
         }
         var differingLeaves = (double)leaves.Length * response.DifferingShardCount / response.Shards.Count;
@@ -430,7 +430,7 @@ internal sealed class AntiEntropy(
         }
         if (Pass is not null && HasQuorum)
         {
-            FinishComparison(limits.PauseMs);
+            FinishComparison();
             return;
         }
         if (sample.ToFetch.Count > 0)
@@ -448,7 +448,7 @@ internal sealed class AntiEntropy(
         }
         var reportedCount = sample.TooOld.Count + sample.Undecided.Count;
         var hasMoreToReport = reportedCount > 0 && _missingRecords[_currentPeer] > reportedCount && HasQuorum;
-        FinishComparison(_hasFetched || hasMoreToReport ? limits.BusyPauseMs : limits.PauseMs);
+        FinishComparison(hasMoreWork: _hasFetched || hasMoreToReport);
     }
 
     private void RequestRecords(List<KeyVersion> versions)
@@ -535,11 +535,12 @@ internal sealed class AntiEntropy(
         _responseDueMs = _nowMs + _window.GetTimeoutMs(MinTimeoutMs);
     }
 
-    private void FinishComparison(int pauseMs)
+    private void FinishComparison(bool hasMoreWork = false)
     {
         // If records were copied from this member, more may be missing, so compare with the same member again next time.
-        if (pauseMs == limits.BusyPauseMs)
+        if (hasMoreWork)
             _previousPeer = (_currentPeer + configuration.Members.Count - 1) % configuration.Members.Count;
+        var pauseMs = hasMoreWork ? limits.BusyPauseMs : limits.PauseMs;
         var pauseFactor = Math.Clamp((_sample?.ReceivedVersions ?? 0) / VersionsPerPause, 1, MaxPauseFactor);
         _nextComparisonMs = _nowMs + (long)pauseFactor * (IsHurrying ? Math.Min(pauseMs, limits.BusyPauseMs) : pauseMs);
         _currentPeer = -1;
