@@ -1,6 +1,6 @@
 using Firecloud.Client;
-using Firecloud.Client.Backup;
 using Firecloud.Client.Bulk;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Migration;

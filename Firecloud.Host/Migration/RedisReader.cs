@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.Globalization;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Model;
 using StackExchange.Redis;
 

@@ -57,7 +57,8 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         options.BacklogPolicy = BacklogPolicy.FailFast;
         options.IncludeDetailInExceptions = false;
         // Disable the features of StackExchange.Redis that would need additional ACL permissions.
-        options.TieBreaker = options.ConfigurationChannel = "";
+        options.TieBreaker = "";
+        options.ConfigurationChannel = "";
         options.CommandMap = CommandMap.Create(["SUBSCRIBE", "CONFIG", "CLUSTER"], available: false);
         try
         {

@@ -1,4 +1,4 @@
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using RedisResult = StackExchange.Redis.RedisResult;

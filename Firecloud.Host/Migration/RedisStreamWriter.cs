@@ -1,6 +1,6 @@
 // Redis can make an entry pending only while the entry exists, and accepts entries only in ascending order. A pending entry that
 // has been deleted therefore needs a placeholder among the other entries, which is removed at the end.
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 

@@ -3,7 +3,7 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;

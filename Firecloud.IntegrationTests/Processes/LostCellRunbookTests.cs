@@ -1,5 +1,5 @@
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;

@@ -1,6 +1,6 @@
 using System.Globalization;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Host.Commands.Backups;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;

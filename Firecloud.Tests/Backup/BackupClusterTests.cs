@@ -1,7 +1,7 @@
 // Tests backup and restore against running clusters that communicate over the UDP transport.
 using System.Text;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Tests.Client;

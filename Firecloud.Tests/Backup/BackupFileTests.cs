@@ -2,7 +2,7 @@
 // and must reject corrupt files.
 using System.Buffers.Binary;
 using CsCheck;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Model;
 using Xunit;
 

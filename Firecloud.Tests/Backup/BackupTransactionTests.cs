@@ -4,7 +4,7 @@ using System.Text;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;

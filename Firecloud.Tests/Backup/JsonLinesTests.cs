@@ -1,7 +1,7 @@
 // Tests the JSON Lines format that export writes and import reads.
 using System.Text;
 using CsCheck;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Model;
 using Xunit;
 

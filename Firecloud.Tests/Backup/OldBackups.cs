@@ -1,4 +1,4 @@
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 
 namespace Firecloud.Tests.Backup;
 

@@ -1,6 +1,6 @@
 // Verifies that fencing tokens continue to increase when data is restored or imported into a new cluster.
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clients;

@@ -1,5 +1,5 @@
-using Firecloud.Client.Backup;
 using Firecloud.Client.Bulk;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;

@@ -1,6 +1,6 @@
 using System.Text;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clients;

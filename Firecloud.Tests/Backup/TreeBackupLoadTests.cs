@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;

@@ -2,7 +2,7 @@
 using System.IO.Pipelines;
 using System.Text;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clients;

@@ -1,5 +1,5 @@
 // Tests how backup and restore handle collections that are stored as B-trees. The tests use no cluster.
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;

@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.TestSupport.Checker;
 using Firecloud.TestSupport.Clusters;
 

@@ -1,8 +1,8 @@
 using System.Threading.Channels;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Ranges;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Xunit;

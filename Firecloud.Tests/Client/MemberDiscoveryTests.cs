@@ -1,7 +1,7 @@
 // Tests that scans, watches and exports can use discovered members in addition to the seed nodes. Also tests that the client
 // reports stalled watches.
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Configuration;

@@ -3,7 +3,7 @@ using System.Reflection;
 using Akka.Actor;
 using Firecloud.Actors.Control;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;

@@ -1,6 +1,6 @@
 using System.Text;
-using Firecloud.Client.Backup;
 using Firecloud.Client.Bulk;
+using Firecloud.Host.Backup;
 using Firecloud.Host.Migration;
 using Firecloud.Protocol.Model;
 using Xunit;

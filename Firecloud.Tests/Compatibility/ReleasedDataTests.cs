@@ -7,7 +7,7 @@ using System.Reflection;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Spare;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 using Firecloud.Tests.Backup;

@@ -9,7 +9,7 @@ using Akka.Management;
 using Akka.Management.Cluster.Bootstrap;
 using Akka.Remote.Hosting;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Hosting;
 using Firecloud.Testing;
 using Firecloud.TestSupport.Clusters;

@@ -2,7 +2,7 @@ using System.Reflection;
 using System.Security.Cryptography;
 using Akka.Persistence;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Persistence;
 using Firecloud.Testing;
 using Xunit;

@@ -1,8 +1,8 @@
 using System.Text;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
 using Firecloud.Client.Ranges;
+using Firecloud.Host.Backup;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;

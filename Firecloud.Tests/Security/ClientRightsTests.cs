@@ -7,7 +7,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Fairness;

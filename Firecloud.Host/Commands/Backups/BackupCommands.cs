@@ -2,7 +2,7 @@ using System.CommandLine;
 using System.Globalization;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Collections;

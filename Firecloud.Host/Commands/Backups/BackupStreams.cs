@@ -1,4 +1,4 @@
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Host.Shell;
 
 namespace Firecloud.Host.Commands.Backups;

@@ -1,6 +1,6 @@
 using System.CommandLine;
 using System.Text;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Host.Options;
 
 namespace Firecloud.Host.Commands.Backups;

@@ -1,6 +1,6 @@
 using System.Text.Json.Nodes;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Model;
 

@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Lab.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;

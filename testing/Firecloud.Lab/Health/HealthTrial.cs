@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Faults;
 using Firecloud.Lab.Stores;

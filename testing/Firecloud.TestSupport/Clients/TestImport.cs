@@ -1,5 +1,5 @@
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 
 namespace Firecloud.TestSupport.Clients;
 

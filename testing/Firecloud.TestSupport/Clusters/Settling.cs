@@ -1,7 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Replica;
 using Firecloud.Client;
-using Firecloud.Client.Backup;
+using Firecloud.Host.Backup;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;

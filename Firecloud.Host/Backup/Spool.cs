@@ -1,6 +1,7 @@
+using Firecloud.Client;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>
 /// A buffer of byte arrays that is written once and then read once. It spills to a temporary file if it grows large.
@@ -20,7 +21,10 @@ internal sealed class Spool : IDisposable
         try
         {
             if (_stream is MemoryStream memory && memory.Length + item.Length > MaxMemoryBytes)
-                memory.WriteTo(_stream = CreateFile());
+            {
+                _stream = CreateFile();
+                memory.WriteTo(_stream);
+            }
             _stream.Write(length);
             _stream.Write(item);
             _count++;

@@ -1,9 +1,10 @@
 // For the guarantees of backup and restore, see "Backup and restore" in docs/operations/runbook.md.
+using Firecloud.Client;
 using Firecloud.Client.Bulk;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Timing;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Backs up all keys of a running cluster to a file, and restores a backup to a cluster.</summary>
 /// <remarks>

@@ -1,7 +1,7 @@
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Verifies that the records in the chunks of one stream are valid, ordered and consistent with each other.</summary>
 internal sealed class StreamValidator

@@ -1,4 +1,4 @@
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Reads lines from a stream and enforces a maximum line length.</summary>
 internal sealed class LineReader(Stream input, int maxLineLength)

@@ -1,12 +1,13 @@
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
+using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Streaming;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Reads all keys of a cluster by using range reads, which miss no keys even while shards move.</summary>
 /// <param name="client">A client that has admin rights.</param>

@@ -1,13 +1,14 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Text;
 using System.Text.Unicode;
+using Firecloud.Client;
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Writes the records of a restore or an import to a cluster. Each key is replaced atomically.</summary>
 /// <param name="client">A client that is connected to the target cluster.</param>

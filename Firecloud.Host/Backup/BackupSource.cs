@@ -1,7 +1,8 @@
+using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>The keys of a backup that have a prefix, as the source of a <see cref="Transfer"/>. They can be read once.</summary>
 /// <param name="reader">The backup.</param>

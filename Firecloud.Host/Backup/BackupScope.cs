@@ -1,9 +1,10 @@
 using System.Diagnostics;
+using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Determines the shards that a backup must omit. See "Partial backups" in docs/internals/backups.md.</summary>
 internal static class BackupScope

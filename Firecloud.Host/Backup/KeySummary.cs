@@ -4,7 +4,7 @@ using System.Runtime.InteropServices;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>A fixed-size summary of a key's state, which does not depend on how the value is stored.</summary>
 /// <param name="Digest">The hash of the value.</param>

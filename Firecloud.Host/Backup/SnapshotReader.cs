@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Client;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
@@ -6,7 +7,7 @@ using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Wire;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Reads a point-in-time snapshot of all keys by running a <see cref="ClusterSnapshot"/> state machine.</summary>
 /// <param name="client">A client that has admin rights.</param>

@@ -1,10 +1,11 @@
 using System.Collections.Concurrent;
+using Firecloud.Client;
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>The keys of a Firecloud cluster as the source or target of a <see cref="Transfer"/>.</summary>
 /// <param name="client">A client of the cluster.</param>

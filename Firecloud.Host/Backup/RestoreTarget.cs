@@ -1,6 +1,7 @@
+using Firecloud.Client;
 using Firecloud.Client.Bulk;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>
 /// Checks whether an interrupted restore can be resumed, by comparing the cluster's data with the backup. A stored progress

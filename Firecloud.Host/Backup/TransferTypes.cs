@@ -1,7 +1,7 @@
 using Firecloud.Client.Bulk;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>A file or a store from which a <see cref="Transfer"/> reads.</summary>
 internal interface ITransferSource

@@ -1,9 +1,10 @@
+using Firecloud.Client;
 using Firecloud.Client.Connections;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>The cluster configuration and size limits that backup and restore operations need.</summary>
 /// <param name="Configuration">The members and votes of one cell, the shard count, and the cluster map.</param>

@@ -1,7 +1,7 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Verifies that the chunks of each collection in a file are consecutive, complete and consistent.</summary>
 internal sealed class ChunkValidator

@@ -1,10 +1,11 @@
 using System.Collections;
 using System.Runtime.InteropServices;
 using System.Text;
+using Firecloud.Client;
 using Firecloud.Client.Bulk;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Copies the keys of a source to a target. See "Transfers" in docs/internals/backups.md.</summary>
 /// <param name="source">The source.</param>
@@ -126,7 +127,10 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
             await foreach (var record in records.ConfigureAwait(false))
             {
                 if (record.Version.Ballot.Epoch > _highestEpoch)
-                    await target.RaiseEpochAsync(_highestEpoch = record.Version.Ballot.Epoch).ConfigureAwait(false);
+                {
+                    _highestEpoch = record.Version.Ballot.Epoch;
+                    await target.RaiseEpochAsync(_highestEpoch).ConfigureAwait(false);
+                }
                 WrittenRecords++;
                 bytes += record.Size;
                 yield return record;
@@ -189,8 +193,10 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
                 order >= 0 ? KeySummary.Decode(right.Current) : null,
                 nowMs
             );
-            hasLeft = order <= 0 ? left.MoveNext() : hasLeft;
-            hasRight = order >= 0 ? right.MoveNext() : hasRight;
+            if (order <= 0)
+                hasLeft = left.MoveNext();
+            if (order >= 0)
+                hasRight = right.MoveNext();
         }
     }
 

@@ -1,10 +1,11 @@
 using System.Diagnostics;
+using Firecloud.Client;
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Restores the shards of a cell that has lost its state. See docs/internals/backups.md.</summary>
 /// <param name="client">A client that has admin rights.</param>
@@ -192,7 +193,8 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
                         .ConfigureAwait(false);
                     obstacle = reply.Message;
                     _mayHaveChangedState |= reply.Done;
-                    command = reply.Done ? null : command;
+                    if (reply.Done)
+                        command = null;
                 }
             }
             catch (FirecloudException e)

@@ -1,7 +1,8 @@
+using Firecloud.Client;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>A key and its value in a backup, or one chunk of a large collection (see <see cref="Chunks"/>).</summary>
 /// <param name="Key">The bytes of the key.</param>

@@ -1,6 +1,6 @@
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Reads the format of <see cref="FirecloudLines"/>. A seekable stream can be read repeatedly.</summary>
 /// <param name="input">The lines.</param>

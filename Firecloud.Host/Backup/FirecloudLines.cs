@@ -3,12 +3,13 @@ using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
+using Firecloud.Client;
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Entries;
 using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Exports and imports keys in the JSON Lines format, which has one JSON object per line.</summary>
 internal static class FirecloudLines
@@ -242,19 +243,24 @@ internal static class FirecloudLines
                     value = ReadBytesField(value, property, lineNumber);
                     break;
                 case "fields" or "fieldsBase64":
-                    value = ReadContent(value, property, kind = ValueKind.Hash, lineNumber);
+                    kind = ValueKind.Hash;
+                    value = ReadContent(value, property, kind, lineNumber);
                     break;
                 case "members" or "membersBase64":
-                    value = ReadContent(value, property, kind = ValueKind.Set, lineNumber);
+                    kind = ValueKind.Set;
+                    value = ReadContent(value, property, kind, lineNumber);
                     break;
                 case "scores" or "scoresBase64":
-                    value = ReadContent(value, property, kind = ValueKind.SortedSet, lineNumber);
+                    kind = ValueKind.SortedSet;
+                    value = ReadContent(value, property, kind, lineNumber);
                     break;
                 case "elements" or "elementsBase64":
-                    value = ReadContent(value, property, kind = ValueKind.List, lineNumber);
+                    kind = ValueKind.List;
+                    value = ReadContent(value, property, kind, lineNumber);
                     break;
                 case "entries":
-                    value = ReadContent(value, property, kind = ValueKind.Stream, lineNumber);
+                    kind = ValueKind.Stream;
+                    value = ReadContent(value, property, kind, lineNumber);
                     break;
                 case "offset":
                     offset = ReadElementCount(property, min: 0, lineNumber);

@@ -1,6 +1,7 @@
+using Firecloud.Client;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>
 /// Writes a backup file. The data is written to a temporary file, flushed to disk and then renamed, so a file with the final name

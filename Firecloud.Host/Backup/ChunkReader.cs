@@ -1,11 +1,12 @@
 using System.Diagnostics;
+using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Logs;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Reads a cluster's large collections from their B-tree pages, and returns them as <see cref="Chunks"/>.</summary>
 /// <remarks>The methods throw <see cref="FirecloudException"/> if a page is unavailable for too long.</remarks>

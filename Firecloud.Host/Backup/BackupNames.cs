@@ -1,6 +1,6 @@
 using System.Globalization;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Generates and recognizes backup file names. The names of one cluster's backups sort chronologically.</summary>
 internal static class BackupNames

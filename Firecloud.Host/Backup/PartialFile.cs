@@ -1,6 +1,6 @@
 using Firecloud.Protocol.Files;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>
 /// A temporary file named <c>firecloud-*.partial</c> in the target directory, which is renamed to its final name when it is

@@ -1,9 +1,10 @@
 using System.Diagnostics;
+using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>
 /// Raises the epoch of a cluster during a restore or import, so that new versions and fencing tokens are higher than those of the

@@ -1,6 +1,6 @@
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Sorts B-tree entries by key in bounded memory, with an external merge sort.</summary>
 /// <param name="maxRunBytes">

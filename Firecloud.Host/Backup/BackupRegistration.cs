@@ -1,9 +1,10 @@
 using System.Diagnostics;
+using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Timing;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>
 /// Registers a backup in each shard's list of running backups, and removes these entries on disposal. While a shard has such an

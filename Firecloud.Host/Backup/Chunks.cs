@@ -4,7 +4,7 @@ using System.Buffers;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Splits a large collection into chunks whose boundaries do not depend on its page layout.</summary>
 /// <param name="root">The record that holds the collection's B-tree root.</param>

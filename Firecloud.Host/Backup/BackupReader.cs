@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 /// <summary>Reads a backup file. The checksum of each block is verified before the block is parsed.</summary>
 internal sealed class BackupReader : IDisposable

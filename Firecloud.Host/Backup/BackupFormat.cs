@@ -2,9 +2,10 @@
 // with this file.
 using System.Buffers.Binary;
 using System.IO.Hashing;
+using Firecloud.Client;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Client.Backup;
+namespace Firecloud.Host.Backup;
 
 internal enum BlockKind : byte
 {
