@@ -54,10 +54,15 @@ internal sealed class BlobCollector(RocksDirectory directory, RocksDb db)
         // The copies are written before the old files are deleted. RocksDB applies the fraction to the number of files and rounds
         // down, so select at least one file.
         var budgetBytes = freeBytes / 2;
-        var filesThatFit = Math.Max(
-            1,
-            fileSizes.Take((int)(fileCount / 4)).TakeWhile(bytes => (budgetBytes -= bytes) >= 0).Count()
-        );
+        var filesThatFit = 0;
+        foreach (var bytes in fileSizes.Take((int)(fileCount / 4)))
+        {
+            budgetBytes -= bytes;
+            if (budgetBytes < 0)
+                break;
+            filesThatFit++;
+        }
+        filesThatFit = Math.Max(1, filesThatFit);
         var parts = BitOperations.RoundUpToPowerOf2((ulong)Math.Max(4, (fileCount / (filesThatFit + 1)) + 1));
         return 1.0 / Math.Min(parts, 1ul << BitOperations.Log2((ulong)fileCount));
     }

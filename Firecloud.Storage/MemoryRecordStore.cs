@@ -332,7 +332,8 @@ internal sealed class MemoryRecordStore : IOpenStore
         {
             if (_previous.ContainsKey(key))
                 return;
-            var stored = _previous[key] = Get(key);
+            var stored = Get(key);
+            _previous[key] = stored;
             _changed.Add(key.Span);
             var bytes = SetEntryBytes + 3 * key.Length + stored.Record.SizeInBytes;
             _bytes += bytes;

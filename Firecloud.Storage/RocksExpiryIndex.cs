@@ -101,7 +101,10 @@ internal sealed class RocksExpiryIndex(int shards, int maxCachedRows)
     private void Trim()
     {
         while (_cached.Count > maxCachedRows)
-            _cached.Remove(_unread = _cached.Max!);
+        {
+            _unread = _cached.Max!;
+            _cached.Remove(_unread);
+        }
     }
 
     // Compares the time before building the row key, so that writing a value with a future expiration does not allocate.

@@ -181,13 +181,18 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         for (var rest = interval; rest is { IsEmpty: false }; )
         {
             using var iterator = Seek(rest, isReverse, atSnapshot ?? GetOptions(isReverse, isLong: count > 0));
-            for (rest = null; rest is null && iterator.Valid(); _ = isReverse ? iterator.Prev() : iterator.Next())
+            rest = null;
+            while (rest is null && iterator.Valid())
             {
                 var rowKey = iterator.GetKeySpan();
                 var stored = directory.Parse(rowKey, iterator.GetValueSpan(), Votes.MaxMembers, options.Shards, RecordCodec.Read);
                 if (++count == MinLongRangeRecords)
                     rest = interval.After(rowKey[1..], isReverse);
                 yield return (new Key(rowKey[1..].ToArray()), stored);
+                if (isReverse)
+                    iterator.Prev();
+                else
+                    iterator.Next();
             }
             RocksErrors.ThrowIfTruncated(iterator, () => $"A record of the range {interval} in {options.DataDirectory}");
         }

@@ -98,7 +98,12 @@ internal sealed class RocksRecordStore : IOpenStore
     public StoreIdentity Identity
     {
         get => EnsureUsable(_header).Identity;
-        set => _header = EnsureUsable(_pending).Header = _header with { Identity = value };
+        set
+        {
+            var header = _header with { Identity = value };
+            EnsureUsable(_pending).Header = header;
+            _header = header;
+        }
     }
 
     /// <inheritdoc/>
@@ -111,14 +116,22 @@ internal sealed class RocksRecordStore : IOpenStore
     public CrashVector CrashVector
     {
         get => _crashVector;
-        set => _crashVector = EnsureUsable(_pending).CrashVector = value;
+        set
+        {
+            EnsureUsable(_pending).CrashVector = value;
+            _crashVector = value;
+        }
     }
 
     /// <inheritdoc/>
     public ConfigurationRecord? Configuration
     {
         get => _configuration;
-        set => _configuration = EnsureUsable(_pending).Configuration = value;
+        set
+        {
+            EnsureUsable(_pending).Configuration = value;
+            _configuration = value;
+        }
     }
 
     /// <inheritdoc/>
@@ -234,7 +247,8 @@ internal sealed class RocksRecordStore : IOpenStore
     public void SetPromised(int shard, Ballot ballot)
     {
         Invariant.That(ballot >= EnsureUsable(_promised)[shard]);
-        _pending.Promised[shard] = _promised[shard] = ballot;
+        _promised[shard] = ballot;
+        _pending.Promised[shard] = ballot;
     }
 
     /// <inheritdoc/>
@@ -244,7 +258,10 @@ internal sealed class RocksRecordStore : IOpenStore
     public void RaisePurgeWatermark(int shard, RecordVersion version)
     {
         if (version > EnsureUsable(_purgeWatermarks)[shard])
-            _pending.PurgeWatermarks[shard] = _purgeWatermarks[shard] = version;
+        {
+            _purgeWatermarks[shard] = version;
+            _pending.PurgeWatermarks[shard] = version;
+        }
     }
 
     /// <inheritdoc/>
@@ -389,7 +406,8 @@ internal sealed class RocksRecordStore : IOpenStore
     internal RocksScrub CreateScrub(BulkStepPacer pacer)
     {
         Invariant.That(Scrub is null);
-        return Scrub = new RocksScrub(EnsureUsable(_directory), _options, LargeValues, pacer);
+        Scrub = new RocksScrub(EnsureUsable(_directory), _options, LargeValues, pacer);
+        return Scrub;
     }
 
     /// <summary>Returns the value of a RocksDB property. Tests and benchmarks use this method.</summary>
@@ -470,7 +488,8 @@ internal sealed class RocksRecordStore : IOpenStore
         if (countDelta > 0)
             _emptyIntervals.OnCreated(key);
         var metadata = RecordMetadata.From(key, after);
-        _pending.Totals = _totals = metadata.UpdateTotals(_totals, key, before);
+        _totals = metadata.UpdateTotals(_totals, key, before);
+        _pending.Totals = _totals;
         _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
         LargeValues.Trees.Set(key, after.Record.ValueKind);
@@ -505,7 +524,8 @@ internal sealed class RocksRecordStore : IOpenStore
             var stored = _syncing.PageBalances.TryGetValue(change.Key, out var recent) ? recent.After : Read(1) + Read(-1);
             balance = (stored, stored);
         }
-        _pending.Pages = Pages = Pages.Apply(change, balance.After);
+        Pages = Pages.Apply(change, balance.After);
+        _pending.Pages = Pages;
         _pending.PageBalances[change.Key] = (balance.Before, balance.After + change.Balance);
 
         long Read(int sign) => _directory.Read(RocksLayout.BalanceKey(change.Key.Span, sign), _members, _shards, ReadSigned);

@@ -45,7 +45,9 @@ internal sealed class RemoteActors(ActorSystem system, string remoteSystemName, 
             return actor;
         var root = new RootActorPath(new Address("akka.udp", remoteSystemName, host, port));
         actor = ((ExtendedActorSystem)system).Provider.ResolveActorRef(root / path.Split('/'));
-        return _actors[(host, port)] = FrameFastPath.For(system).Wrap(actor);
+        var wrapped = FrameFastPath.For(system).Wrap(actor);
+        _actors[(host, port)] = wrapped;
+        return wrapped;
     }
 
     /// <summary>Returns true if the transport can currently reach a node.</summary>

@@ -42,7 +42,8 @@ internal sealed class ReplyChannel : MinimalActorRef
     /// <summary>Sends a request. The task never completes if the request or the response is lost.</summary>
     public Task<Frame> SendAsync(Frame request)
     {
-        var response = _response = new TaskCompletionSource<Frame>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var response = new TaskCompletionSource<Frame>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _response = response;
         _target.Tell(request, this);
         return response.Task;
     }

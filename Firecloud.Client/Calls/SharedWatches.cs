@@ -60,7 +60,8 @@ internal sealed class SharedWatches(NodeCalls nodes)
             isInitiator = !_inFlightRequests.TryGetValue(requestKey, out var response);
             if (response is null)
             {
-                response = _inFlightRequests[requestKey] = Task.Run(SendSharedRequestAsync);
+                response = Task.Run(SendSharedRequestAsync);
+                _inFlightRequests[requestKey] = response;
                 response.Abandon(); // All of its watches may be cancelled before it fails.
             }
             return response;

@@ -68,7 +68,8 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
         {
             if (_isCellReachable.GetValueOrDefault(cell) == responsive.Count > 0)
                 continue;
-            if (_isCellReachable[cell] = responsive.Count > 0)
+            _isCellReachable[cell] = responsive.Count > 0;
+            if (_isCellReachable[cell])
                 LogCellReachable(_logger, cell);
             else
                 LogCellUnreachable(_logger, cell);

@@ -45,7 +45,10 @@ internal sealed class RequestReporter(Action<Member, RequestReport> send)
         if (_count >= MaxUnreported)
             return;
         if (!_byTarget.TryGetValue((route, target), out var requests))
-            _byTarget[(route, target)] = requests = [];
+        {
+            requests = [];
+            _byTarget[(route, target)] = requests;
+        }
         requests.Add(request);
         HasFullReport |= requests.Count >= RequestReport.MaxRequests;
         _count++;

@@ -182,7 +182,11 @@ internal sealed class CollectionReader(
         var freeBytes = (2 * pages.Bytes) + pages.Limits.MaxRecordBytes;
         var gets = new Phase(pages.TakeMissing().ConvertAll(page => (page, Operation.Get)), timeoutMs)
         {
-            Filter = (_, page) => (freeBytes -= page.Value?.Length ?? 0) < 0 ? page with { Value = [] } : page,
+            Filter = (_, page) =>
+            {
+                freeBytes -= page.Value?.Length ?? 0;
+                return freeBytes < 0 ? page with { Value = [] } : page;
+            },
         };
         await store.Transactions.RunAsync([gets], store.Flow, cancellationToken).ConfigureAwait(false);
         foreach (var (request, result) in gets.Requests.Zip(gets.Results))

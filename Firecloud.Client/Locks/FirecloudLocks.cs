@@ -49,7 +49,8 @@ internal static class FirecloudLocks
             var result = await key.TryAcquireAsync(store, null, waitMs, cancellationToken).ConfigureAwait(false);
             if (result is Done<FirecloudLock?>({ } acquired))
                 return acquired;
-            lastSuccess = result.IsDone ? clock.Elapsed : lastSuccess;
+            if (result.IsDone)
+                lastSuccess = clock.Elapsed;
             var keepsFailing = !result.IsDone && clock.Elapsed - lastSuccess >= store.Timeout;
             var hasTimedOut =
                 (wait != Timeout.InfiniteTimeSpan && clock.Elapsed >= wait) || (options.Wait is null && keepsFailing);

@@ -84,7 +84,8 @@ internal static class PrefixDeletion
         {
             await foreach (var page in pages.WithCancellation(stop).ConfigureAwait(false))
             {
-                remaining = page.Refusal is null ? page.Remaining : remaining;
+                if (page.Refusal is null)
+                    remaining = page.Remaining;
                 refusal = page.Refusal;
                 foreach (var entry in page.Entries)
                     yield return (entry.Key, delete);

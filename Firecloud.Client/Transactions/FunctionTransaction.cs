@@ -164,7 +164,9 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
             return use;
         if (Transaction.ValidateKeyCount(_keys.Count + 1) is { } refusal)
             call.ThrowIfFailed(refusal);
-        return _keys[key] = new KeyUse();
+        var added = new KeyUse();
+        _keys[key] = added;
+        return added;
     }
 
     // A read that has not succeeded returned no value, so the function's result cannot depend on the key.

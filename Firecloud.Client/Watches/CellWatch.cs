@@ -49,9 +49,13 @@ internal sealed class CellWatch : IDisposable
     {
         if (Step is not null)
             return Step;
-        return _batches.TryDequeue(out var batch)
-            ? _read = WatchReads.ReadAsync(_store, _monitor, batch, _stop.Token)
-            : _request = RequestAsync();
+        if (_batches.TryDequeue(out var batch))
+        {
+            _read = WatchReads.ReadAsync(_store, _monitor, batch, _stop.Token);
+            return _read;
+        }
+        _request = RequestAsync();
+        return _request;
     }
 
     /// <summary>

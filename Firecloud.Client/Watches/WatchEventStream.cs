@@ -139,7 +139,8 @@ internal sealed class WatchEventStream : IDisposable
         }
         else if (_store.Nodes.HasOtherCells)
         {
-            _idleMapCheck = _idleMapCheck.IsCompleted ? Task.Delay(IdleMapCheckInterval, CancellationToken.None) : _idleMapCheck;
+            if (_idleMapCheck.IsCompleted)
+                _idleMapCheck = Task.Delay(IdleMapCheckInterval, CancellationToken.None);
             steps.Add(_idleMapCheck);
         }
         if (await Task.WhenAny(steps).ConfigureAwait(false) == _wait?.Monitor)

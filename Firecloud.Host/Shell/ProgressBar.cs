@@ -68,7 +68,8 @@ internal static class ProgressBar
             if (_currentStep is not { } current || current.Step != value.Step)
             {
                 _currentStep?.Task.StopTask();
-                _currentStep = current = (value.Step, context.AddTask(value.Step, maxValue: 1));
+                current = (value.Step, context.AddTask(value.Step, maxValue: 1));
+                _currentStep = current;
             }
             current.Task.Value = value.Fraction;
             current.Task.Description = Describe(value);

@@ -11,11 +11,12 @@ internal sealed class SignalLifetime : IHostLifetime, IDisposable
 
     public SignalLifetime(IHostApplicationLifetime host, NodeService? node = null) =>
         _signals = new ShutdownSignals(signal =>
-            _ =
-                signal == Libc.SigHup && node is not null && !OperatingSystem.IsWindows()
-                    ? Task.Run(node.Reload)
-                    : Task.Run(host.StopApplication)
-        );
+        {
+            if (signal == Libc.SigHup && node is not null && !OperatingSystem.IsWindows())
+                _ = Task.Run(node.Reload);
+            else
+                _ = Task.Run(host.StopApplication);
+        });
 
     public Task WaitForStartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 

@@ -32,7 +32,10 @@ internal sealed class BalancerHistory(long replaceAfterMs, long moveIntervalMs)
             .Map.LiveCells.SelectMany(cell => survey.GetMissingMembers(cell).Select(member => (cell.Id, member)))
             .ToDictionary(key => key, key => _missingSinceMs.GetValueOrDefault(key, nowMs));
         foreach (var shard in survey.Map.Shards.Where(shard => shard.Source is not null))
-            _lastActivity[shard.Cell] = _lastActivity[shard.Source!.Cell] = (nowMs, null);
+        {
+            _lastActivity[shard.Source!.Cell] = (nowMs, null);
+            _lastActivity[shard.Cell] = (nowMs, null);
+        }
         foreach (var (spare, _) in _promisedMs.Where(promise => nowMs - promise.Value >= PromiseMs).ToArray())
             _promisedMs.Remove(spare);
     }

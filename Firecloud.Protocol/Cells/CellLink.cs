@@ -64,7 +64,9 @@ internal sealed class CellLink(Configuration configuration, CellRoute route, War
     public IReadOnlyList<Member> GetResponsive()
     {
         Member[] current = [.. Responsive.Select(member => Members[member])];
-        return _responsive.SequenceEqual(current) ? _responsive : _responsive = current;
+        if (!_responsive.SequenceEqual(current))
+            _responsive = current;
+        return _responsive;
     }
 
     public void OnHeartbeatResponse(int member, bool isVerified, bool canVote, string? fault = null)

@@ -56,7 +56,10 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         foreach (var cell in own.OtherCells)
         {
             if (!_peers.TryGetValue(cell.Id, out var peer))
-                peer = _peers[cell.Id] = new Peer();
+            {
+                peer = new Peer();
+                _peers[cell.Id] = peer;
+            }
             peer.Observe(own.Map, GetNonce(reconfigurator.LatestRecord), nowMs, refreshMs);
             // Set IsBusy on every member, not only on the one that sends the map, so that another member takes over promptly if
             // the sender fails.
@@ -201,7 +204,8 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         if (peer.IsAwaitingResponse)
             peer.Member++;
         var members = cell.Members.ToArray();
-        Outbox.Add((members[peer.Member %= members.Length], new MapUpdate(own, IsResponse: false) { Nonce = peer.Nonce }));
+        peer.Member %= members.Length;
+        Outbox.Add((members[peer.Member], new MapUpdate(own, IsResponse: false) { Nonce = peer.Nonce }));
         var isRecent = nowMs - peer.ChangedMs < MaxFastRetries * RetryIntervalMs;
         peer.IsAwaitingResponse = true;
         peer.NextSendMs = nowMs + (isRecent ? RetryIntervalMs : SlowRetryIntervalMs);

@@ -142,7 +142,8 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
             next = IndexKeys.GetHash(GetRange(ByName, end - 1, end)[0].Name) + 1UL;
             end = next > IndexKeys.MaxHash || next <= cursor ? Count : Math.Max(end, Seek(ByName, IndexKeys.ForHash(next)));
         }
-        next = end < Length ? next : 0;
+        if (end >= Length)
+            next = 0;
         var members = GetRange(ByName, start, end);
         // Callers decode the entries while they write a response, when it is too late to report corruption.
         return type == ValueKind.Stream ? Array.ConvertAll(members, member => StreamEntry.Decode(member).Encode()) : members;
@@ -337,7 +338,8 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
             if (ends[0].Score != ends[1].Score)
                 return null;
             start = Seek(ByScore, IndexKeys.ForScore(ends[0].Score, query.MinName));
-            end = query.EndName is null ? end : Seek(ByScore, IndexKeys.ForScore(ends[0].Score, query.EndName));
+            if (query.EndName is not null)
+                end = Seek(ByScore, IndexKeys.ForScore(ends[0].Score, query.EndName));
         }
         return (start, Math.Max(start, end));
     }

@@ -38,7 +38,8 @@ internal readonly struct TreeEditor(TreeReader reader)
         while (level.Count > 1)
         {
             var children = CollectionsMarshal.AsSpan(level);
-            AddInteriorNodes(default, children, level = []);
+            level = [];
+            AddInteriorNodes(default, children, level);
         }
         var top = level.Count == 0 ? Empty : level[0];
         while (top.Node is { Children: [var only] })

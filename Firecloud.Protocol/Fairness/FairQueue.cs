@@ -40,12 +40,14 @@ internal sealed class FairQueue<T>
     {
         if (!_principals.TryGetValue(flow.Principal, out var principal))
         {
-            _principals.Add(flow.Principal, principal = new PrincipalQueue());
+            principal = new PrincipalQueue();
+            _principals.Add(flow.Principal, principal);
             _turns.Add(principal, cost);
         }
         if (!principal.Flows.TryGetValue(flow, out var items))
         {
-            principal.Flows.Add(flow, items = new Queue<(T, long)>());
+            items = new Queue<(T, long)>();
+            principal.Flows.Add(flow, items);
             principal.Turns.Add(flow, flowDelay);
         }
         items.Enqueue((item, cost));

@@ -54,7 +54,8 @@ internal sealed class FairQuota(int capacity)
     private static void Adjust<T>(Dictionary<T, int> counts, T client, int delta)
         where T : notnull
     {
-        var newCount = counts[client] = counts.GetValueOrDefault(client) + delta;
+        var newCount = counts.GetValueOrDefault(client) + delta;
+        counts[client] = newCount;
         Invariant.That(newCount >= 0);
         if (newCount == 0)
             counts.Remove(client);

@@ -152,7 +152,8 @@ internal sealed class RequestScheduler<T>(
         if (!HasCapacityFor(next, bytes))
             return false;
         _waiting.TryDequeue(out _);
-        OnDequeued(request = next);
+        request = next;
+        OnDequeued(request);
         ChargeWindow(request, bytes, request.Charge.Size);
         return true;
     }
@@ -188,8 +189,11 @@ internal sealed class RequestScheduler<T>(
             return;
         }
         _totalReservedBytes -= bytes;
-        if ((_reservedBytes[request.Flow.Principal] -= bytes) == 0)
+        var remainingBytes = _reservedBytes[request.Flow.Principal] - bytes;
+        if (remainingBytes == 0)
             _reservedBytes.Remove(request.Flow.Principal);
+        else
+            _reservedBytes[request.Flow.Principal] = remainingBytes;
     }
 
     /// <summary>Stops counting a started request toward the transfer window, because no link is delaying it.</summary>

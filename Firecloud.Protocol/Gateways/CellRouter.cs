@@ -20,8 +20,15 @@ internal sealed class CellRouter(CellRoute home, Func<Configuration, CellRoute> 
     public bool HasSeveralCells => _others.Count > 0;
 
     /// <summary>Returns the route to another cell, and creates it if necessary.</summary>
-    public CellRoute GetRoute(Cell cell) =>
-        _others.TryGetValue(cell.Id, out var route) ? route : _others[cell.Id] = createRoute(cell.Configuration);
+    public CellRoute GetRoute(Cell cell)
+    {
+        if (!_others.TryGetValue(cell.Id, out var route))
+        {
+            route = createRoute(cell.Configuration);
+            _others[cell.Id] = route;
+        }
+        return route;
+    }
 
     public void SetPlacement(Placement placement)
     {

@@ -19,7 +19,10 @@ internal sealed class PublishInbox(MessageDelivery deliver)
     {
         var id = batch.Id;
         if (!_sources.TryGetValue((batch.From, id.User), out var source) || source.Boot != id.SenderBoot)
-            _sources[(batch.From, id.User)] = source = new Source(id.SenderBoot);
+        {
+            source = new Source(id.SenderBoot);
+            _sources[(batch.From, id.User)] = source;
+        }
         if (id.Sequence <= source.Sequence)
             return id.Sequence == source.Sequence ? source.Receivers : null;
         var messages = new List<ChannelMessage>(batch.Parts.Count);
@@ -29,7 +32,8 @@ internal sealed class PublishInbox(MessageDelivery deliver)
                 messages.Add(new ChannelMessage(part.Channel, payload));
         }
         source.Sequence = id.Sequence;
-        return source.Receivers = deliver(id.User, messages, batch.FollowsLoss);
+        source.Receivers = deliver(id.User, messages, batch.FollowsLoss);
+        return source.Receivers;
     }
 
     // The receive state for one user's messages from one member, until that member restarts.

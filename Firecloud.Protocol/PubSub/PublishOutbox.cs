@@ -85,7 +85,10 @@ internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
         foreach (var (member, byUser) in _streams)
         {
             if (!byUser.TryGetValue(publication.User, out var stream))
-                byUser[publication.User] = stream = new PublishStream(member);
+            {
+                stream = new PublishStream(member);
+                byUser[publication.User] = stream;
+            }
             if (IsAwaited(member, stream))
                 awaited = awaited.With(member);
         }

@@ -42,7 +42,10 @@ internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, Mes
         foreach (var cell in cells)
         {
             if (!_others.TryGetValue(cell.Id, out var exchange))
-                _others[cell.Id] = exchange = new(new PublishOutbox(self, boot, maxBatchBytes), new PublishInbox(deliver));
+            {
+                exchange = new(new PublishOutbox(self, boot, maxBatchBytes), new PublishInbox(deliver));
+                _others[cell.Id] = exchange;
+            }
             exchange.Members = cell.Configuration.Members;
             exchange.Outbox.SetReceivers(cell.Configuration.Votes.AllMembers);
         }

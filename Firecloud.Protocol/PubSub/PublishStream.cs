@@ -71,7 +71,8 @@ internal sealed class PublishStream(int member)
         for (var remainingBytes = maxBytes; _unsent.TryPeek(out var next); )
         {
             var message = next.Source.Messages[next.Index];
-            if ((remainingBytes -= message.Size - _offset) < 0 && parts.Count > 0)
+            remainingBytes -= message.Size - _offset;
+            if (remainingBytes < 0 && parts.Count > 0)
                 break;
             var payload = message.Payload;
             var length = Math.Min(maxBytes, message.Payload.Length - _offset);
@@ -94,7 +95,10 @@ internal sealed class PublishStream(int member)
         if (_batch is null || (_transmissions > 0 && nowMs - _lastSentMs < RetransmitMs))
             return null;
         if (_transmissions++ == 0)
-            _firstSentMs = _silentSinceMs = nowMs;
+        {
+            _firstSentMs = nowMs;
+            _silentSinceMs = nowMs;
+        }
         _lastSentMs = nowMs;
         if (!IsOverdue && nowMs - _silentSinceMs >= AckTimeoutMs)
         {

@@ -130,7 +130,10 @@ internal sealed class CrossCellReader(
     {
         var flow = read.Origin.Flow;
         if (!_byPrincipal.TryGetValue(flow.Principal, out var reads))
-            reads = _byPrincipal[flow.Principal] = new PrincipalReads();
+        {
+            reads = new PrincipalReads();
+            _byPrincipal[flow.Principal] = reads;
+        }
         _reads.Add(read);
         reads.Waiting.Enqueue(flow, read, cost: 1);
         StartWaiting(flow.Principal, nowMs);
@@ -188,7 +191,9 @@ internal sealed class CrossCellReader(
         var origin = read.Origin;
         var request = read.Origin.Request;
         KeyInterval[] scope = [.. origin.Scope.GetParts(request.InLeafOrder ? KeyInterval.All : request.Interval)];
-        var (first, end, interval) = read.Part = GetFirstPart(request, map);
+        var part = GetFirstPart(request, map);
+        read.Part = part;
+        var (first, end, interval) = part;
         var needed = map
             .Shards.Where((_, shard) => shard >= first && shard < end && !request.MissingShards.Contains(shard))
             .ToList();

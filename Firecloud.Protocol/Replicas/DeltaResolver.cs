@@ -45,7 +45,10 @@ internal sealed class DeltaResolver(IRecordStore store, int shards, Func<long> n
     private byte[]? FindBase(Key key, RecordVersion version)
     {
         if (!_earlier.TryGetValue(key, out var record))
-            record = _earlier[key] = ReadWithinBudget(key);
+        {
+            record = ReadWithinBudget(key);
+            _earlier[key] = record;
+        }
         return record.Version == version ? record.Value : null;
     }
 

@@ -55,12 +55,20 @@ internal sealed class CacheAdmission(CacheKeys caches)
             if (_reports[member] is not ({ } report, var expiresMs) || nowMs >= expiresMs)
                 continue;
             ShortMembers = ShortMembers.With(member);
-            withSpace = report.IsFull ? withSpace.Without(member) : withSpace;
+            if (report.IsFull)
+                withSpace = withSpace.Without(member);
         }
         FreeBytes = GetQuorumFreeBytes(votes, usable);
         var isFull = withSpace != usable && !votes.IsQuorum(withSpace);
-        _fullSinceMs = isFull ? _fullSinceMs ?? nowMs : null;
-        _tagBytes = isFull ? _tagBytes : 0;
+        if (isFull)
+        {
+            _fullSinceMs ??= nowMs;
+        }
+        else
+        {
+            _fullSinceMs = null;
+            _tagBytes = 0;
+        }
         RefusesWrites = nowMs - _fullSinceMs >= (FreeBytes > 0 ? MaxCompactionWaitMs : MaxEvictionWaitMs);
     }
 
@@ -101,7 +109,11 @@ internal sealed class CacheAdmission(CacheKeys caches)
         {
             CacheSpace? best = null;
             foreach (var member in usable - members)
-                best = best?.FreeBytes >= _reports[member].Report!.FreeBytes ? best : _reports[member].Report;
+            {
+                var report = _reports[member].Report!;
+                if (best is null || report.FreeBytes > best.FreeBytes)
+                    best = report;
+            }
             if (best is null)
                 return null;
             members = members.With(best.From);

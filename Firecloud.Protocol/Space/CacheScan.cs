@@ -49,7 +49,8 @@ internal sealed class CacheScan(CacheKeys caches, RecencyTable recency, int shar
     /// <param name="wantedBytes">The number of bytes to free. The batch ends when its entries reach this total size.</param>
     public List<EvictionCandidate> TakeBatch(IRecordStore store, long wantedBytes)
     {
-        ReadKeys = IsAtEnd ? 0 : ReadKeys;
+        if (IsAtEnd)
+            ReadKeys = 0;
         IsAtEnd = false;
         List<EvictionCandidate> batch = [];
         var valueBytes = 0L;

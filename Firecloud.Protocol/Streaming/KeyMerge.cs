@@ -35,7 +35,8 @@ internal struct KeyMerge(Rules rules)
         // An unaccepted entry may be the placeholder of a marked key, which has only the version of the logged record.
         if (!entry.IsUnaccepted)
         {
-            _newest = _newest.IsUnaccepted ? entry : _newest;
+            if (_newest.IsUnaccepted)
+                _newest = entry;
             _value ??= entry.Value;
         }
         if (rules.Quorums.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted)))

@@ -134,7 +134,8 @@ internal sealed class RecordStream(
     public void ContinueInEpoch(Configuration next)
     {
         _epochConfiguration = next;
-        _unread = _rounds.TryPeek(out var oldest) ? oldest.Unread : _unread;
+        if (_rounds.TryPeek(out var oldest))
+            _unread = oldest.Unread;
         _rounds.Clear();
         _leadRead = null;
         _earlyPages.Clear();

@@ -78,7 +78,8 @@ internal sealed class ConnectionOrder<T>(IBatchHost<T> host)
             var step = WriteToFence is not null ? (Route: BatchRoute.Fence, Commands: commands) : Choose(commands, previous);
             var wasSplit = _isSplit;
             yield return step;
-            previous = step.Route == BatchRoute.Fence ? previous : step.Route;
+            if (step.Route != BatchRoute.Fence)
+                previous = step.Route;
             // After a failure, stop sending commands one at a time, so that the remaining commands do not each wait for a
             // separate timeout.
             if (wasSplit && host.GetResult(commands[0]) is ResultKind.Refused or ResultKind.Unknown)
@@ -87,7 +88,11 @@ internal sealed class ConnectionOrder<T>(IBatchHost<T> host)
         }
     }
 
-    public void OnFenceCompleted(Phase fence) => WriteToFence = fence.IsDone ? null : WriteToFence;
+    public void OnFenceCompleted(Phase fence)
+    {
+        if (fence.IsDone)
+            WriteToFence = null;
+    }
 
     public void OnDirectCompleted(in OperationResult result) => OnUnknownWrite(result.UnknownWrite);
 

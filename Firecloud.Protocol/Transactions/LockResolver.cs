@@ -59,7 +59,8 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
 
     private IEnumerable<Phase> Run(Share share, Key key, TransactionLock held, long ageMs)
     {
-        var keys = share.Fencing[(held.Id, held.SlotVersion)] = [key];
+        HashSet<Key> keys = [key];
+        share.Fencing[(held.Id, held.SlotVersion)] = keys;
         _shares[share.Id] = share;
         _pending++;
         var fence = new SlotFence(held.Id, held.SlotVersion, rules.Transactions, () => TimeoutMs)

@@ -60,7 +60,10 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         if (_published.TryGetValue(change.Key, out var published) && published.Chosen >= change.Version)
             return null;
         if (!_pending.TryGetValue(change.Key, out var pending))
-            _pending[change.Key] = pending = new PendingKey(change.Key);
+        {
+            pending = new PendingKey(change.Key);
+            _pending[change.Key] = pending;
+        }
         if (change.Version > pending.NewestVersion)
         {
             pending.NewestVersion = change.Version;

@@ -54,7 +54,10 @@ internal sealed class WatchChannels(WatchLimits limits)
     {
         var longest = request.Prefix;
         foreach (var prefix in request.Filter)
-            longest = KeyNames.Get(prefix).Length > KeyNames.Get(longest).Length ? prefix : longest;
+        {
+            if (KeyNames.Get(prefix).Length > KeyNames.Get(longest).Length)
+                longest = prefix;
+        }
         var reason =
             KeyNames.Get(longest).Length > limits.MaxPrefixBytes
                 ? $"The prefix has {longest.Length} bytes, but the maximum key length is {limits.MaxPrefixBytes} bytes."

@@ -378,8 +378,12 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 QueueStart(channel, watcher, request.Token, nowMs);
             else
             {
-                if (!(responses ??= []).TryGetValue(request.After, out var response))
-                    responses[request.After] = response = channel.CreateResponse(request.After, CreateToken(channel));
+                responses ??= [];
+                if (!responses.TryGetValue(request.After, out var response))
+                {
+                    response = channel.CreateResponse(request.After, CreateToken(channel));
+                    responses[request.After] = response;
+                }
                 _channels.Reply(watcher, response);
             }
         }
@@ -490,7 +494,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         var members = MemberSet.Empty;
         for (var i = 0; i < _configuration.Members.Count; i++)
-            members = predicate(_feeds[i]) ? members.With(i) : members;
+        {
+            if (predicate(_feeds[i]))
+                members = members.With(i);
+        }
         return members;
     }
 

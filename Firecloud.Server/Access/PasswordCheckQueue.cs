@@ -78,7 +78,8 @@ internal sealed class PasswordCheckQueue
             if (_running is null)
                 return null;
             _waiting.Remove(_running);
-            _running.Source.ScheduleOrder = _scheduleOrder += 2;
+            _scheduleOrder += 2;
+            _running.Source.ScheduleOrder = _scheduleOrder;
             return _running;
         }
     }

@@ -45,7 +45,8 @@ internal sealed class RevocationLists
                 return new TrustDecision($"the revocation list of {issuer.SubjectDN} expired at {expiry:u}; update {Setting}");
             if (list.IsRevoked(parser.ReadCertificate(chain[i].RawData)))
                 return new TrustDecision($"the certificate {chain[i].Subject} has been revoked");
-            validUntil = expiry < validUntil ? expiry : validUntil;
+            if (expiry < validUntil)
+                validUntil = expiry;
         }
         return new TrustDecision(null, validUntil);
     }

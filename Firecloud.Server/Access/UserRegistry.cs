@@ -230,7 +230,9 @@ internal sealed class UserRegistry
                 return source;
             if (_sources.Count == MaxSources)
                 _sources.Remove(_sources.MinBy(s => s.Value.ScheduleOrder).Key);
-            return _sources[address] = new LoginSource($"{address}");
+            var added = new LoginSource($"{address}");
+            _sources[address] = added;
+            return added;
         }
     }
 }

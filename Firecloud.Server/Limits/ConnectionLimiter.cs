@@ -161,7 +161,10 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
                 RemoveClient(evicted);
             }
             if (!_slotsByUser.TryGetValue(user, out var own))
-                _slotsByUser[user] = own = [];
+            {
+                own = [];
+                _slotsByUser[user] = own;
+            }
             own.Add(slot);
             _clients++;
             slot.IsUnauthenticated = false;

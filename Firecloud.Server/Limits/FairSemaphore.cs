@@ -47,8 +47,12 @@ internal sealed class FairSemaphore(long capacity, TimeProvider time, FairSemaph
             if (TryTake(flow.Principal, amount))
                 return true;
             if (!_waiting.TryGetValue(flow.Principal, out queue))
-                _waiting.Add(flow.Principal, queue = new WaitQueue { Turn = ++_turns });
-            queue.Waiters.Enqueue(flow, waiter = new Waiter(amount), amount);
+            {
+                queue = new WaitQueue { Turn = ++_turns };
+                _waiting.Add(flow.Principal, queue);
+            }
+            waiter = new Waiter(amount);
+            queue.Waiters.Enqueue(flow, waiter, amount);
         }
         await waiter.Task.WaitAsync(timeout, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         lock (_lock)
@@ -75,7 +79,8 @@ internal sealed class FairSemaphore(long capacity, TimeProvider time, FairSemaph
         lock (_lock)
         {
             _used -= amount;
-            if ((_held[principal] -= amount) == 0)
+            _held[principal] -= amount;
+            if (_held[principal] == 0)
                 _held.Remove(principal);
             ResumeWaiters();
         }

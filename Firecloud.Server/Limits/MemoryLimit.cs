@@ -56,7 +56,10 @@ internal sealed class MemoryLimit(long limit)
         if (bytes > 0)
         {
             if (!_groups.TryGetValue(name, out var group))
-                _groups[name] = group = new Group(name);
+            {
+                group = new Group(name);
+                _groups[name] = group;
+            }
             group.Bytes += bytes;
             group.Accounts.Add(account);
             _charges[account] = (group, bytes);

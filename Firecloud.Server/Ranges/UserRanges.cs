@@ -126,7 +126,8 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         first = SkipShards(first, end, areOmitted: true);
         if (first == end)
             return EndBefore(end);
-        end = OmittedShards.IsEmpty ? end : SkipShards(first, end, areOmitted: false);
+        if (!OmittedShards.IsEmpty)
+            end = SkipShards(first, end, areOmitted: false);
         var responses = GetMaxResponses(count) + ExtraLeafResponses;
         var maxEntries = count + ExtraLeafKeys;
         var unread = start is { } key ? new KeyInterval(LeafOrder.GetPosition(key, shards), null) : KeyInterval.All;

@@ -134,7 +134,8 @@ internal sealed class InlineWorkQueue
 
     private static InlineWorkQueue Enter(Workers workers)
     {
-        var queue = _current = _workerQueue ??= new InlineWorkQueue();
+        var queue = _workerQueue ??= new InlineWorkQueue();
+        _current = queue;
         queue.Workers = workers;
         return queue;
     }

@@ -79,7 +79,10 @@ internal sealed class LogWriter(Func<Stream> open)
             if (_isClosed)
                 return;
             if (_thread is null)
-                (_thread = new Thread(Run) { IsBackground = true, Name = "log" }).Start();
+            {
+                _thread = new Thread(Run) { IsBackground = true, Name = "log" };
+                _thread.Start();
+            }
             var ordinaryChars = _buffer.Length - _auditChars;
             var isFull = isAudit
                 ? _auditChars + line.Length > MaxAuditChars
@@ -92,8 +95,12 @@ internal sealed class LogWriter(Func<Stream> open)
             }
             _buffer.Append(line).Append('\n');
             _bufferedLines++;
-            if (isAudit && (_auditChars += line.Length + 1) > AuditBacklogChars)
-                _auditBacklog ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            if (isAudit)
+            {
+                _auditChars += line.Length + 1;
+                if (_auditChars > AuditBacklogChars)
+                    _auditBacklog ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            }
             Monitor.PulseAll(_gate);
         }
     }
@@ -148,16 +155,17 @@ internal sealed class LogWriter(Func<Stream> open)
                 stream.Write(Encoding.UTF8.GetBytes(dropWarning + text));
                 stream.Flush();
                 dropWarning = "";
-                lost = 0;
-                if (droppedAfter > 0)
-                    dropWarning = FormatDropWarning(lost = droppedAfter, "the output stream was too slow");
+                lost = droppedAfter;
+                if (lost > 0)
+                    dropWarning = FormatDropWarning(lost, "the output stream was too slow");
                 CompleteBatch(failed: false, 0);
             }
             catch (Exception e)
                 when (e is IOException or UnauthorizedAccessException or ObjectDisposedException or NotSupportedException)
             {
+                lost += lines + droppedAfter;
                 // Start on a new line because the failed write may have left a partial line.
-                dropWarning = "\n" + FormatDropWarning(lost += lines + droppedAfter, e.Message);
+                dropWarning = "\n" + FormatDropWarning(lost, e.Message);
                 CompleteBatch(failed: true, lines);
             }
         }

@@ -74,7 +74,10 @@ internal sealed class AddressTranslation(Address local, Address external)
         var reader = new ProtoReader(origin);
         ReadOnlySpan<byte> protocol = [];
         for (var seen = 0u; reader.ReadNext(ref seen); )
-            protocol = reader.Field == 4 ? reader.Bytes : protocol;
+        {
+            if (reader.Field == 4)
+                protocol = reader.Bytes;
+        }
         return
         [
             .. EncodeField(1, Encoding.UTF8.GetBytes(external.System)),

@@ -50,7 +50,9 @@ internal sealed class SessionKeys : IDisposable
             return key;
         _keys[slot]?.Dispose();
         _epochs[slot] = epoch;
-        return _keys[slot] = Expand(epoch);
+        var expanded = Expand(epoch);
+        _keys[slot] = expanded;
+        return expanded;
     }
 
     public void Dispose()

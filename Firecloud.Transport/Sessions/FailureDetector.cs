@@ -168,7 +168,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
         // running, and the errors come from a firewall.
         if (!Reachable || Suspected || _awaitingAckSinceUs == Never || _sawPortUnreachable)
             return;
-        Suspected = _sawPortUnreachable = true;
+        _sawPortUnreachable = true;
+        Suspected = true;
         owner.OnSuspicion(true);
     }
 
@@ -179,7 +180,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     {
         if (Reachable)
             AdaptTimeout(nowUs);
-        LastRoundTripUs = _lastAckAtUs = nowUs;
+        _lastAckAtUs = nowUs;
+        LastRoundTripUs = nowUs;
         _hasReportedStall = false;
         _awaitingAckSinceUs = hasUnackedPackets ? nowUs : Never;
         if (Suspected)

@@ -46,7 +46,8 @@ internal sealed class UdpSettings
         if (Members.Count > ProbePayload.MaxMembers)
             throw reader.InvalidSetting("members", $"{Members.Count} entries", $"must have at most {ProbePayload.MaxMembers}.");
 
-        var advanced = _advanced = reader.GetSection("advanced");
+        var advanced = reader.GetSection("advanced");
+        _advanced = advanced;
         FastPath = advanced.ReadBoolean("fast-path");
         MaximumFrameBytes = advanced.ReadBytes("maximum-frame-size", 32 * 1024, 64 << 20);
         Session = ReadSession(advanced, MaximumFrameBytes);

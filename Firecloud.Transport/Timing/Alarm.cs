@@ -71,7 +71,8 @@ internal sealed class Alarm(KernelTimer? timer = null)
             _lastWakeUs = nowUs;
             // Clear the deadline before the caller scans its timers. If another thread calls Set during the scan, that
             // deadline is not lost, because Set keeps the earliest of all requested deadlines.
-            _deadlineUs = _dueUs = long.MaxValue;
+            _dueUs = long.MaxValue;
+            _deadlineUs = long.MaxValue;
             return (nowUs, lateUs);
         }
     }

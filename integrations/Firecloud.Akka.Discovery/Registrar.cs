@@ -100,7 +100,9 @@ internal sealed class Registrar(IFirecloudClient client, string service, Registr
             return false;
         // Each claimant writes before it reads, so at least one of two claimants sees the other.
         await WriteAsync(isMember: true).ConfigureAwait(false);
-        return _isMember = (await ReadMembersAsync().ConfigureAwait(false)).SequenceEqual([self.Node]);
+        var members = await ReadMembersAsync().ConfigureAwait(false);
+        _isMember = members.SequenceEqual([self.Node]);
+        return _isMember;
     }
 
     /// <summary>Deletes the local registration.</summary>

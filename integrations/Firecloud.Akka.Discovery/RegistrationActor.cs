@@ -50,10 +50,11 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
         await TryAsync(() => _registrar.RenewAsync(members, expireOthers)).ConfigureAwait(true);
         if (members.Count == 0 && _registrar.Unresponsive is { } member && member != _reportedMember)
         {
+            _reportedMember = member;
             _log.Warning(
                 "F408 This node forms no cluster, because the member {0} may still be running. Restart that node at the same "
                     + "address. If all members have stopped, you can instead run 'firecloud delete-prefix {1}'.",
-                _reportedMember = member,
+                member,
                 Registration.Prefix(_registrar.Service)
             );
         }

@@ -67,7 +67,9 @@ internal static class QuorumGuard
         var mayStop = false;
         try
         {
-            return mayStop = (await CountVotesAsync(node).ConfigureAwait(false)).UsableOthers >= quorum;
+            var current = await CountVotesAsync(node).ConfigureAwait(false);
+            mayStop = current.UsableOthers >= quorum;
+            return mayStop;
         }
         finally
         {

@@ -22,7 +22,10 @@ internal sealed class ChangeNotifier(IFirecloudClient client, string prefix, Tim
             _subscriptions.TryAdd(key, []);
             _subscriptions[key].Add(subscription);
             if (_stopWatch is null)
-                _ = WatchAsync((_stopWatch = new()).Token);
+            {
+                _stopWatch = new();
+                _ = WatchAsync(_stopWatch.Token);
+            }
         }
         subscription.Ended.Register(() => Unsubscribe(key, subscription));
         return subscription;

@@ -78,7 +78,12 @@ internal sealed class EntitySnapshots(IFirecloudClient client, string guardKey, 
                 );
             }
 
-            async Task<bool> HaveRootsChangedAsync() => guard.RootChanges != (guard = await ReadGuardAsync()).RootChanges;
+            async Task<bool> HaveRootsChangedAsync()
+            {
+                var previous = guard;
+                guard = await ReadGuardAsync();
+                return guard.RootChanges != previous.RootChanges;
+            }
         }
         return null;
     }

@@ -154,7 +154,8 @@ internal sealed class CellCommandRun(
                 || !printed.Where(char.IsLetter).SequenceEqual(detail!.Where(char.IsLetter));
             if (!json && !ChangeTracker.IsInteractive && detail != printed && isDue)
             {
-                ChangeTracker.PrintProgress(Console.Error, printed = detail!);
+                printed = detail!;
+                ChangeTracker.PrintProgress(Console.Error, printed);
                 sincePrinted.Restart();
             }
             return null;

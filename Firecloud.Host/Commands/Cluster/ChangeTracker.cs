@@ -196,7 +196,8 @@ internal static class ChangeTracker
             void Report(string detail)
             {
                 sinceLastReport.Restart();
-                showProgress(lastState = detail);
+                lastState = detail;
+                showProgress(detail);
             }
         }
     }

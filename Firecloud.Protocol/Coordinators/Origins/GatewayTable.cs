@@ -108,7 +108,10 @@ internal sealed class GatewayTable(int limit)
         var peer = new GatewayPeer(id, from, replyTo, _hasEvicted ? Math.Max(1, sequence) : 0);
         var group = GetGroup(from);
         if (!_byGroup.TryGetValue(group, out var groupEntries))
-            _byGroup.Add(group, groupEntries = new LinkedList<GatewayPeer>());
+        {
+            groupEntries = new LinkedList<GatewayPeer>();
+            _byGroup.Add(group, groupEntries);
+        }
         _byId.Add(new GatewayKey(from.Address, id), groupEntries.AddLast(peer));
         return peer;
     }

@@ -111,7 +111,11 @@ internal sealed class DistributedLockQueues(ProposerOutbox outbox)
             return null;
         count++;
         var key = pending.Request.Key;
-        queue ??= _queues[key] = new WaiterQueue(key, owner);
+        if (queue is null)
+        {
+            queue = new WaiterQueue(key, owner);
+            _queues[key] = queue;
+        }
         var waiter = new Waiter(pending.Request.Operation.Value!, pending.PrincipalTag);
         queue.Add(waiter);
         return waiter;

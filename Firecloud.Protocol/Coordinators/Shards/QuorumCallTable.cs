@@ -199,7 +199,10 @@ internal sealed class QuorumCallTable(
         var mayCatchUp = CatchUp.TryStartRound(NowMs);
         var congested = MemberSet.Empty;
         for (var member = 0; member < _memberCount; member++)
-            congested = _congestedMs[member] > sentUntilMs ? congested.With(member) : congested;
+        {
+            if (_congestedMs[member] > sentUntilMs)
+                congested = congested.With(member);
+        }
         foreach (var call in _calls.Values)
         {
             // Extend the timeout by the estimated transfer time, so that a large record in transit is not transferred twice.
@@ -222,7 +225,8 @@ internal sealed class QuorumCallTable(
             // duplicates.
             var extraMs = call.IsDone ? 0 : NowMs - call.StartedMs - limits.RetransmitAfterMs;
             call.BackoffEndMs = NowMs + Math.Clamp(extraMs, 0, 3L * limits.RetransmitAfterMs);
-            call.SentMs = call is RecordCall { Owner: null } ? call.SentMs : NowMs;
+            if (call is not RecordCall { Owner: null })
+                call.SentMs = NowMs;
             // Mark the queued writes as sent, because this retransmission may be the first time that a write leaves the node.
             outbox.OnWritesSent();
             outbox.Send(unresponsive, call.Item);

@@ -106,8 +106,12 @@ internal sealed class CrashVectorInterner(int members)
         foreach (var known in _last)
         {
             if (known is not null && known.Equals(crashVector))
-                return _last[from] = known;
+            {
+                _last[from] = known;
+                return known;
+            }
         }
-        return _last[from] = crashVector;
+        _last[from] = crashVector;
+        return crashVector;
     }
 }

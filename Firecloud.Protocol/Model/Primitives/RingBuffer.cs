@@ -42,7 +42,8 @@ internal sealed class RingBuffer<T>
     public void Reset(long position)
     {
         Array.Clear(_items);
-        First = Next = position;
+        First = position;
+        Next = position;
     }
 
     /// <summary>Shrinks the buffer while less than a quarter of its capacity is used.</summary>

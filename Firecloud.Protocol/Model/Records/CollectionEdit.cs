@@ -159,7 +159,8 @@ internal static class CollectionEdit
                     : changes.WrittenCount == 0 ? Outcome.NotMatched
                     : HashEdit.Apply(UpdateChange.HashSet, before, changes.WrittenSpan, out after, out _);
             case EditAction.RemoveSelected:
-                payload = removed = CollectionValue.Encode(GetKind(operand), CollectionQuery.Decode(payload).Select(before));
+                removed = CollectionValue.Encode(GetKind(operand), CollectionQuery.Decode(payload).Select(before));
+                payload = removed;
                 break;
         }
         return HashEdit.Apply(UpdateChange.HashRemove, before, payload, out after, out number);

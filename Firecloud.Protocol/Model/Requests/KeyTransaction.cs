@@ -125,7 +125,8 @@ internal sealed class KeyTransaction
         {
             HasChanges |= before.Value is not null || decision.Value is not null;
             _record = CreateRecord(decision.Value, decision.ValueKind, decision.ExpiresAt, decision.LeaseMs);
-            ChangedTree = decision.Value == before.Value ? ChangedTree : null;
+            if (decision.Value != before.Value)
+                ChangedTree = null;
             UpdateExpiry(operation);
         }
         var returnsNew = !decision.Writes || operation.Update is { ReturnsNew: true };

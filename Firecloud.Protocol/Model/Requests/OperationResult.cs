@@ -1,49 +1,5 @@
 namespace Firecloud.Protocol.Model;
 
-/// <summary>Specifies whether an operation was executed, was refused or has an unknown outcome.</summary>
-internal enum ResultKind : byte
-{
-    /// <summary>The operation was executed, and its result is available.</summary>
-    Done = 1,
-
-    /// <summary>The operation was not applied and never will be.</summary>
-    Refused = 2,
-
-    /// <summary>The operation may or may not take effect.</summary>
-    Unknown = 3,
-}
-
-/// <summary>Specifies why a request was refused.</summary>
-internal enum RefusalCode : byte
-{
-    /// <summary>The request was not refused.</summary>
-    None = 0,
-
-    /// <summary>The reachable members do not form a quorum.</summary>
-    NoQuorum = 1,
-
-    /// <summary>The node is overloaded, because a queue or memory limit has been reached.</summary>
-    Busy = 2,
-
-    /// <summary>The deadline passed before anything was written.</summary>
-    TimedOut = 3,
-
-    /// <summary>The node has not joined a cluster yet, or is shutting down.</summary>
-    NotReady = 4,
-
-    /// <summary>The request is invalid, for example because the key is empty or the value is too large.</summary>
-    BadRequest = 5,
-
-    /// <summary>The caller cancelled the request before anything was written.</summary>
-    Cancelled = 6,
-
-    /// <summary>The members with free disk space do not form a quorum.</summary>
-    DiskFull = 7,
-
-    /// <summary>The client's principal lacks the rights for the operation or for the key.</summary>
-    PermissionDenied = 8,
-}
-
 /// <summary>The result that a gateway returns for a request.</summary>
 /// <param name="Kind">Whether the operation was executed, was refused or has an unknown outcome.</param>
 internal readonly record struct OperationResult(ResultKind Kind)
@@ -126,7 +82,11 @@ internal readonly record struct OperationResult(ResultKind Kind)
     internal Task? Backpressure
     {
         get => _rare?.Backpressure;
-        init => _rare = value == Backpressure ? _rare : (_rare ?? RareFields.None) with { Backpressure = value };
+        init
+        {
+            if (value != Backpressure)
+                _rare = Rare with { Backpressure = value };
+        }
     }
 
     /// <summary>Gets a value indicating whether the owner has executed a Lock or Peek without a quorum.</summary>
@@ -145,7 +105,11 @@ internal readonly record struct OperationResult(ResultKind Kind)
     internal UnknownWrite? UnknownWrite
     {
         get => _rare?.UnknownWrite;
-        init => _rare = value == UnknownWrite ? _rare : (_rare ?? RareFields.None) with { UnknownWrite = value };
+        init
+        {
+            if (value != UnknownWrite)
+                _rare = Rare with { UnknownWrite = value };
+        }
     }
 
     /// <summary>
@@ -155,7 +119,11 @@ internal readonly record struct OperationResult(ResultKind Kind)
     internal Record[]? Records
     {
         get => _rare?.Records;
-        init => _rare = value == Records ? _rare : (_rare ?? RareFields.None) with { Records = value };
+        init
+        {
+            if (value != Records)
+                _rare = Rare with { Records = value };
+        }
     }
 
     /// <summary>Gets the reason for the refusal. Set only if the kind is <see cref="ResultKind.Refused"/>.</summary>
@@ -167,22 +135,36 @@ internal readonly record struct OperationResult(ResultKind Kind)
     public string? Message
     {
         get => _rare?.Message;
-        init => _rare = value == Message ? _rare : (_rare ?? RareFields.None) with { Message = value };
+        init
+        {
+            if (value != Message)
+                _rare = Rare with { Message = value };
+        }
     }
 
     /// <summary>Gets the number of available votes if the request was refused for lack of a quorum.</summary>
     public int VotesReachable
     {
         get => _rare?.VotesReachable ?? 0;
-        init => _rare = value == VotesReachable ? _rare : (_rare ?? RareFields.None) with { VotesReachable = value };
+        init
+        {
+            if (value != VotesReachable)
+                _rare = Rare with { VotesReachable = value };
+        }
     }
 
     /// <summary>Gets the number of required votes if the request was refused for lack of a quorum.</summary>
     public int VotesNeeded
     {
         get => _rare?.VotesNeeded ?? 0;
-        init => _rare = value == VotesNeeded ? _rare : (_rare ?? RareFields.None) with { VotesNeeded = value };
+        init
+        {
+            if (value != VotesNeeded)
+                _rare = Rare with { VotesNeeded = value };
+        }
     }
+
+    private RareFields Rare => _rare ?? RareFields.None;
 
     /// <summary>Creates a result for a request that was not applied.</summary>
     public static OperationResult Refused(RefusalCode reason, string message) =>
@@ -191,6 +173,8 @@ internal readonly record struct OperationResult(ResultKind Kind)
     /// <summary>Creates a result for a request that may or may not take effect.</summary>
     public static OperationResult Unknown(string message) => new(ResultKind.Unknown) { Message = message };
 
+    // Every result is copied several times, so the fields that few results use are in a separate object. Setting such a field to
+    // its current value allocates nothing.
     private sealed record RareFields(
         string? Message,
         UnknownWrite? UnknownWrite,

@@ -14,6 +14,9 @@ internal sealed class ClientIds(TimeProvider time)
     public long Next()
     {
         lock (_lock)
-            return _last = Math.Max(_last + 1, (long)time.GetElapsedTime(_startedAt).TotalMicroseconds);
+        {
+            _last = Math.Max(_last + 1, (long)time.GetElapsedTime(_startedAt).TotalMicroseconds);
+            return _last;
+        }
     }
 }

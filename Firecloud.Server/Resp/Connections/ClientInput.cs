@@ -54,7 +54,8 @@ internal sealed class ClientInput(PipeReader pipe)
         {
             var consumed = buffer.Length - remaining.Length;
             _consumedBytes += consumed;
-            examined = _examinedBytes = Math.Max(0, _examinedBytes - consumed);
+            _examinedBytes = Math.Max(0, _examinedBytes - consumed);
+            examined = _examinedBytes;
         }
         pipe.AdvanceTo(
             remaining.Start,

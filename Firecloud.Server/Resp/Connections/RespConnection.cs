@@ -288,17 +288,12 @@ internal sealed class RespConnection : IClientContext
             // A client that has left continues at another node, where these commands must not undo its later writes.
             if (Presence.HasLeft(_server.Switchover.LastPause))
                 break;
-            if (!read.Buffer.IsEmpty)
-                Presence.OnReceived();
-            Session.LastActivityMs = Server.Time.MonotonicMs();
+            OnInputRead(hasData: !read.Buffer.IsEmpty);
             var isUnauthenticated = Session.User is null;
             var exceedsInputLimit = isUnauthenticated && _input.ExceedsUnauthenticatedLimit(read.Buffer.Length);
             var hasMore = await _reader.ParseAsync(read.Buffer, isUnauthenticated);
             if (_reader.IsHttp)
-            {
-                _closing = true;
-                _server.LogHttpRequestWarning(Session);
-            }
+                RejectHttpRequest();
             var evictionError = Account.IsEvicted ? RespErrors.Evicted : null;
             try
             {
@@ -318,16 +313,7 @@ internal sealed class RespConnection : IClientContext
             if (_drainsAfterResponse && HasCompletedExchange())
                 _isDraining = true;
             EndBatch();
-            var error = evictionError
-                ?? _reader.Error
-                ?? (exceedsInputLimit && Session.User is null ? RespErrors.UnauthenticatedInputTooLarge : null);
-            if (error is not null && !_closing)
-            {
-                if (evictionError is null)
-                    Server.Counters.CountProtocolError();
-                _writer.Error(error);
-                _closing = true;
-            }
+            CloseOnError(evictionError, exceedsInputLimit);
             try
             {
                 await Notifications.WriteAsync(_writer, Session.Protocol);
@@ -346,16 +332,53 @@ internal sealed class RespConnection : IClientContext
                 break;
             }
             if (!await _output.FlushAsync())
-            {
-                StartGracePeriod();
-                _closing |= _readsStopped.IsCancellationRequested || _termination.IsCancellationRequested;
-            }
+                OnFlushFailed();
             if (read.IsCompleted && !hasMore)
                 break;
-            _isBusy = _reader.IsInPipeline;
-            Account.Reservation.Release();
-            Session.LastActivityMs = Server.Time.MonotonicMs();
+            OnResponsesSent();
         }
+    }
+
+    private void OnInputRead(bool hasData)
+    {
+        if (hasData)
+            Presence.OnReceived();
+        Session.LastActivityMs = Server.Time.MonotonicMs();
+    }
+
+    private void RejectHttpRequest()
+    {
+        _closing = true;
+        _server.LogHttpRequestWarning(Session);
+    }
+
+    // Writes the error that ends the connection, if there is one. The input limit no longer applies if the batch has logged in.
+    private void CloseOnError(string? evictionError, bool exceedsInputLimit)
+    {
+        var error = evictionError ?? _reader.Error;
+        if (exceedsInputLimit && Session.User is null)
+            error ??= RespErrors.UnauthenticatedInputTooLarge;
+        if (error is null || _closing)
+            return;
+        if (evictionError is null)
+            Server.Counters.CountProtocolError();
+        _writer.Error(error);
+        _closing = true;
+    }
+
+    // The commands that the client has already sent continue to run until the grace period ends.
+    private void OnFlushFailed()
+    {
+        StartGracePeriod();
+        if (_readsStopped.IsCancellationRequested || _termination.IsCancellationRequested)
+            _closing = true;
+    }
+
+    private void OnResponsesSent()
+    {
+        _isBusy = _reader.IsInPipeline;
+        Account.Reservation.Release();
+        Session.LastActivityMs = Server.Time.MonotonicMs();
     }
 
     // Returns the pause for which the next batch must wait, or null.

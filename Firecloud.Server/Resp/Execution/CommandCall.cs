@@ -311,6 +311,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         var request = new RespRequest(Client.Batch, Spec, name, operation) { CreateOperation = create };
         FirstRequest ??= request;
         _lastRequest?.Next = request;
-        return _lastRequest = request;
+        _lastRequest = request;
+        return request;
     }
 }

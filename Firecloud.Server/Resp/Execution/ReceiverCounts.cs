@@ -43,6 +43,8 @@ internal sealed class ReceiverCounts
                 "The user has too many pattern subscriptions to count the receivers of PUBLISH in a script. "
                     + "Start the patterns with longer fixed text, or do not use the result of the call."
             );
-        return _byChannel[channel] = pages.Sum(page => page.Counts.Sum());
+        var total = pages.Sum(page => page.Counts.Sum());
+        _byChannel[channel] = total;
+        return total;
     }
 }

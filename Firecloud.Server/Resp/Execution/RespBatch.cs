@@ -249,10 +249,16 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         var wantedBytes = _expectedBytes;
         foreach (var (route, calls) in Order.Run(_calls))
         {
-            var refusal =
-                route == BatchRoute.Fence ? await FenceAsync()
-                : wantedBytes > reservedBytes ? await ReserveAsync(reservedBytes = wantedBytes)
-                : null;
+            OperationResult? refusal = null;
+            if (route == BatchRoute.Fence)
+            {
+                refusal = await FenceAsync();
+            }
+            else if (wantedBytes > reservedBytes)
+            {
+                reservedBytes = wantedBytes;
+                refusal = await ReserveAsync(reservedBytes);
+            }
             if (refusal is not null)
                 FailRemaining(refusal.Value);
             else if (route == BatchRoute.Snapshot)

@@ -191,7 +191,10 @@ internal sealed class RespPipeline : Pipeline
     public void Fail(Exception? exception)
     {
         Cancel();
-        _ = exception is null ? _completion.TrySetCanceled() : _completion.TrySetException(exception);
+        if (exception is null)
+            _completion.TrySetCanceled();
+        else
+            _completion.TrySetException(exception);
     }
 
     private void Reserve(StoreCommand command, long bytes)

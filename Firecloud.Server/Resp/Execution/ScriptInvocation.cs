@@ -105,7 +105,8 @@ internal sealed class ScriptInvocation : StoreCommand
             _lastRun = (run.Response, run.Messages, run.ReplacedKeys);
             Call.WrittenKeys = run.WrittenKeys;
             Call.WrittenDatabases = run.WrittenDatabases;
-            Script.Publishes = Publishes = _lastRun.Messages.Count > 0;
+            Publishes = _lastRun.Messages.Count > 0;
+            Script.Publishes = Publishes;
             // Abort if the connection has closed, because the audit entry written on close may lack this run's written keys.
             Interlocked.MemoryBarrier();
             return Flow.IsClosed ? throw new OperationCanceledException() : run.ResultBytes;

@@ -67,7 +67,8 @@ internal sealed class WaitQueues(ServerContext server, string user)
             {
                 if (!_queues.TryGetValue(key, out var queue))
                 {
-                    _queues[key] = queue = new KeyQueue(this, key, user);
+                    queue = new KeyQueue(this, key, user);
+                    _queues[key] = queue;
                     _polled.AddLast(queue.PollNode);
                     TryWatch(queue);
                 }

@@ -138,7 +138,10 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
         void AddTarget(int index, UserSubscriptions group)
         {
             if (!targetsByUser.TryGetValue(group.User.Name, out var targets))
-                targetsByUser[group.User.Name] = targets = [];
+            {
+                targets = [];
+                targetsByUser[group.User.Name] = targets;
+            }
             targets.Add(new DeliveryTarget(index, messages[index], group));
         }
     }
@@ -185,7 +188,8 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
             var length = Math.Min(prefix.Length, MaxIndexedPrefixBytes);
             _patternsByPrefix.Update(prefix[..length], subscription, change > 0);
             var bit = 1UL << length;
-            var isUsed = (_prefixLengthUses[length] += change) > 0;
+            _prefixLengthUses[length] += change;
+            var isUsed = _prefixLengthUses[length] > 0;
             Volatile.Write(ref _prefixLengths, isUsed ? _prefixLengths | bit : _prefixLengths & ~bit);
             _patternUses.Add(subscription.Name, change);
             _patternUsesByUser.GetOrAdd(subscription.User.Name, _ => new()).Add(subscription.Name, change);
@@ -200,7 +204,9 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
 
         public void Add(byte[] pattern, int change)
         {
-            var isUsed = (_uses[pattern] = _uses.GetValueOrDefault(pattern) + change) > 0;
+            var uses = _uses.GetValueOrDefault(pattern) + change;
+            _uses[pattern] = uses;
+            var isUsed = uses > 0;
             if (!isUsed)
                 _uses.Remove(pattern);
             Names.Update(pattern, isUsed);

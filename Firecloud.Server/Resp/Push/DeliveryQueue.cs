@@ -77,10 +77,13 @@ internal sealed class DeliveryQueue<T>(FairWorkQueue work, string user, Func<T, 
     {
         for (var cost = TimeSpan.Zero; await work.TakeTurn(_flow, cost); )
         {
-            for (var started = Stopwatch.GetTimestamp(); (cost = Stopwatch.GetElapsedTime(started)) < TurnLength; )
+            var started = Stopwatch.GetTimestamp();
+            cost = Stopwatch.GetElapsedTime(started);
+            while (cost < TurnLength)
             {
                 if (!Step())
                     return;
+                cost = Stopwatch.GetElapsedTime(started);
             }
         }
     }
@@ -93,7 +96,10 @@ internal sealed class DeliveryQueue<T>(FairWorkQueue work, string user, Func<T, 
         lock (_lock)
         {
             if (!_waiting.TryDequeue(out var next))
-                return _isScheduled = false;
+            {
+                _isScheduled = false;
+                return false;
+            }
             Bytes -= next.Bytes;
             _current = process(next.Item);
             return true;

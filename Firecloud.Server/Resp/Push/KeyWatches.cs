@@ -115,12 +115,18 @@ internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, Time
                 return $"ERR {reason}";
             _prefixesBySubscriber[subscriber] = ownedPrefixes;
             if (!_feedsByUser.TryGetValue(subscriber.User, out var feed))
-                _feedsByUser[subscriber.User] = feed = new UserFeed(work, subscriber.User);
+            {
+                feed = new UserFeed(work, subscriber.User);
+                _feedsByUser[subscriber.User] = feed;
+            }
             foreach (var prefix in added)
             {
                 ownedPrefixes[prefix] = user;
                 if (!_byPrefix.TryGetValue(prefix, out var watch))
-                    _byPrefix[prefix] = watch = new KeyWatch(store, prefix, warn, _stopping.Token);
+                {
+                    watch = new KeyWatch(store, prefix, warn, _stopping.Token);
+                    _byPrefix[prefix] = watch;
+                }
                 watch.Add(subscriber, feed);
             }
             established = [.. prefixes.Select(p => _byPrefix[p].Established)];
@@ -184,7 +190,10 @@ internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, Time
         public void Add(IKeySubscriber subscriber, UserFeed feed)
         {
             if (Array.Find(_groups, g => g.Feed == feed) is not { } group)
-                _groups = [.. _groups, group = new SubscriberGroup(_prefix, feed)];
+            {
+                group = new SubscriberGroup(_prefix, feed);
+                _groups = [.. _groups, group];
+            }
             group.Subscribers = [.. group.Subscribers, subscriber];
         }
 
@@ -193,7 +202,8 @@ internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, Time
         {
             foreach (var group in _groups)
                 group.Subscribers = Array.FindAll(group.Subscribers, s => s != subscriber);
-            return (_groups = Array.FindAll(_groups, g => g.Subscribers.Length > 0)).Length > 0;
+            _groups = Array.FindAll(_groups, g => g.Subscribers.Length > 0);
+            return _groups.Length > 0;
         }
 
         public void Stop()

@@ -114,7 +114,8 @@ internal static class BaseLibrary
                 throw new LuaErrorException($"invalid value ({LuaStack.GetTypeName(type)}) at index {i} in table for 'concat'");
             var text = lua.ToText(-1);
             lua.ChargeValue(text.Length + separator.Length);
-            lua.Buffer.Write(i == first ? [] : separator);
+            if (i != first)
+                lua.Buffer.Write(separator);
             lua.Buffer.Write(text);
             lua.Pop();
         }

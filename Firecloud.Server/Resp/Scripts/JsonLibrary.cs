@@ -30,13 +30,17 @@ internal static class JsonLibrary
 
     private static int Encode(LuaStack lua)
     {
-        WriteValue(lua, lua.Count == 1 ? 1 : throw lua.BadArgument(1, "expected 1 argument"), depth: 1);
+        if (lua.Count != 1)
+            throw lua.BadArgument(1, "expected 1 argument");
+        WriteValue(lua, 1, depth: 1);
         return lua.PushBuffer();
     }
 
     private static int Decode(LuaStack lua)
     {
-        var text = lua.Count == 1 ? lua.GetString(1) : throw lua.BadArgument(1, "expected 1 argument");
+        if (lua.Count != 1)
+            throw lua.BadArgument(1, "expected 1 argument");
+        var text = lua.GetString(1);
         if (text is [0, _, ..] or [_, 0, ..])
             throw new LuaErrorException("JSON parser does not support UTF-16 or UTF-32");
         new JsonParser(lua, LuaNumbers.BeforeZero(text)).PushDocument();
@@ -58,8 +62,10 @@ internal static class JsonLibrary
             WriteTable(lua, index, depth);
         else if (type == LuaType.Boolean)
             lua.Buffer.Write(lua.ToBoolean(index) ? "true"u8 : "false"u8);
+        else if (type <= LuaType.LightUserData)
+            lua.Buffer.Write("null"u8);
         else
-            lua.Buffer.Write(type <= LuaType.LightUserData ? "null"u8 : throw CannotSerialize(type, "type not supported"));
+            throw CannotSerialize(type, "type not supported");
     }
 
     private static void WriteNumber(LuaStack lua, double number) =>
@@ -126,7 +132,8 @@ internal static class JsonLibrary
             var keyType = lua.GetType(-2);
             if (keyType is not (LuaType.String or LuaType.Number))
                 throw CannotSerialize(keyType, "table key must be a number or string");
-            lua.Buffer.Write(keyType == LuaType.Number ? "\""u8 : []);
+            if (keyType == LuaType.Number)
+                lua.Buffer.Write("\""u8);
             WriteValue(lua, -2, depth);
             lua.Buffer.Write(keyType == LuaType.Number ? "\":"u8 : ":"u8);
             WriteValue(lua, lua.Top, depth + 1);

@@ -194,7 +194,8 @@ internal sealed class LuaAllocator(long maxBytes, long maxTotalBytes, LuaBudget 
     {
         if (_refusedSize == 0 || _refusedSize == newSize)
             _refusedSize = isRefused ? newSize : 0;
-        _refusals += isRefused ? 1 : 0;
+        if (isRefused)
+            _refusals++;
         budget.LacksMemory = _refusedSize != 0 || _refusals > MaxRefusalsPerSlice;
         budget.Interrupt();
     }

@@ -71,11 +71,15 @@ internal static class LuaNumbers
     {
         text = BeforeZero(text).Trim(WhiteSpace);
         var digits = text is [(byte)'-' or (byte)'+', ..] ? text[1..] : text;
-        digits = radix == 16 && StartsWith(digits, "0x") ? digits[2..] : digits;
+        if (radix == 16 && StartsWith(digits, "0x"))
+            digits = digits[2..];
         var magnitude = UInt128.Zero;
         var significant = digits.TrimStart((byte)'0');
         foreach (var digit in significant[..Math.Min(significant.Length, 65)]) // 65 digits overflow in any radix.
-            magnitude = magnitude > ulong.MaxValue ? magnitude : (magnitude * (uint)radix) + (uint)GetDigit(digit);
+        {
+            if (magnitude <= ulong.MaxValue)
+                magnitude = (magnitude * (uint)radix) + (uint)GetDigit(digit);
+        }
         number = magnitude > ulong.MaxValue ? ulong.MaxValue : (ulong)(text is [(byte)'-', ..] ? -magnitude : magnitude);
         return !digits.IsEmpty && SkipDigits(digits, 0, radix) == digits.Length;
     }
@@ -116,7 +120,8 @@ internal static class LuaNumbers
     {
         var end = SkipDigits(text, start, radix);
         var hasPoint = text[end..] is [(byte)'.', ..];
-        end = hasPoint ? SkipDigits(text, end + 1, radix) : end;
+        if (hasPoint)
+            end = SkipDigits(text, end + 1, radix);
         if (end - start == (hasPoint ? 1 : 0))
             return start;
         if (end == text.Length || (text[end] | 0x20) != exponentLetter)

@@ -101,7 +101,10 @@ internal static class MathLibrary
     {
         var number = lua.GetNumber(1);
         var whole = Math.Truncate(number);
-        return lua.Push(whole) + lua.Push(double.CopySign(double.IsInfinity(number) ? 0 : number - whole, number));
+        var fraction = double.IsInfinity(number) ? 0 : number - whole;
+        lua.Push(whole);
+        lua.Push(double.CopySign(fraction, number));
+        return 2;
     }
 
     private static int SplitExponent(LuaStack lua)

@@ -111,11 +111,9 @@ internal static class MessagePackLibrary
             for (; !reader.End && (isAll || count < limit); count++)
             {
                 lua.EnsureSlots();
-                PushValue(
-                    lua,
-                    ref reader,
-                    depth: count < LuaStack.MaxValues ? 0 : throw new LuaErrorException("too many results to unpack")
-                );
+                if (count >= LuaStack.MaxValues)
+                    throw new LuaErrorException("too many results to unpack");
+                PushValue(lua, ref reader, depth: 0);
             }
         }
         catch (Exception e)

@@ -29,8 +29,11 @@ internal static class PatternLibrary
         var matcher = new PatternMatcher(lua, text, pattern);
         if (!matcher.TryFind(offset))
             return lua.PushNil();
-        var positions = returnsPositions ? lua.Push(matcher.Start + 1) + lua.Push(matcher.End) : 0;
-        return positions + matcher.PushCaptures(defaultsToMatch: !returnsPositions);
+        if (!returnsPositions)
+            return matcher.PushCaptures(defaultsToMatch: true);
+        lua.Push(matcher.Start + 1);
+        lua.Push(matcher.End);
+        return 2 + matcher.PushCaptures(defaultsToMatch: false);
     }
 
     private static int FindPlain(LuaStack lua, ReadOnlySpan<byte> text, ReadOnlySpan<byte> needle, int offset)

@@ -64,7 +64,10 @@ internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOn
         if (length == Unfinished)
             throw new LuaErrorException("unfinished capture");
         lua.ChargeValue(length);
-        _ = length == Position ? lua.Push(start + 1) : lua.Push(_text.Slice(start, length));
+        if (length == Position)
+            lua.Push(start + 1);
+        else
+            lua.Push(_text.Slice(start, length));
     }
 
     private static bool IsInClass(byte character, byte letter)
@@ -111,10 +114,10 @@ internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOn
     private readonly ReadOnlySpan<byte> GetItem(int start)
     {
         var rest = _pattern[start..];
+        if (rest is [(byte)'%'])
+            throw new LuaErrorException("malformed pattern (ends with '%')");
         if (rest[0] != '[')
-            return rest is [(byte)'%']
-                ? throw new LuaErrorException("malformed pattern (ends with '%')")
-                : rest[..(rest[0] == '%' ? 2 : 1)];
+            return rest[..(rest[0] == '%' ? 2 : 1)];
         var end = rest is [_, (byte)'^', ..] ? 2 : 1;
         do end += end < rest.Length && rest[end] == '%' ? 2 : 1;
         while (end < rest.Length && rest[end] != ']');
@@ -147,11 +150,12 @@ internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOn
                     index += 4;
                     continue;
                 case [(byte)'%', (byte)'f', .. var rest]:
-                    var set = rest is [(byte)'[', ..]
-                        ? GetItem(index + 2)
-                        : throw new LuaErrorException("missing '[' after '%f' in pattern");
+                    if (rest is not [(byte)'[', ..])
+                        throw new LuaErrorException("missing '[' after '%f' in pattern");
+                    var set = GetItem(index + 2);
                     var isFrontier = !IsMatch(GetCharacter(offset - 1), set) && IsMatch(GetCharacter(offset), set);
-                    offset = isFrontier ? offset : NoMatch;
+                    if (!isFrontier)
+                        offset = NoMatch;
                     index += 2 + set.Length;
                     continue;
                 case [(byte)'%', >= (byte)'0' and <= (byte)'9' and var digit, ..]:
@@ -198,7 +202,8 @@ internal ref struct PatternMatcher(LuaStack lua, ReadOnlySpan<byte> text, ReadOn
         var isPosition = _pattern[index..] is [_, (byte)')', ..];
         _captures[_captureCount++] = (offset, isPosition ? Position : Unfinished);
         var end = Match(offset, index + (isPosition ? 2 : 1), depth);
-        _captureCount -= end == NoMatch ? 1 : 0;
+        if (end == NoMatch)
+            _captureCount--;
         return end;
     }
 

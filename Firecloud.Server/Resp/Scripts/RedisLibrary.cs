@@ -79,8 +79,10 @@ internal static class RedisLibrary
                 );
                 if (kind is '%' or '~')
                     PushEntries(lua, ref rest, number, hasValues: kind == '%');
+                else if (kind == ',' && LuaNumbers.TryParse(lua, line, out var score))
+                    lua.Push(score);
                 else
-                    _ = kind == ',' && LuaNumbers.TryParse(lua, line, out var score) ? lua.Push(score) : lua.Push(line);
+                    lua.Push(line);
                 lua.SetField();
                 break;
         }

@@ -83,13 +83,15 @@ internal sealed partial class Script
         foreach (var match in Token().EnumerateMatches(body))
         {
             var token = body.AsSpan(match.Index, match.Length);
-            branches += token is "and" or "or" or "elseif" or "break" or "goto" or "::" ? 1 : 0;
+            if (token is "and" or "or" or "elseif" or "break" or "goto" or "::")
+                branches++;
             // Count the declared variables. A declaration is a comma-separated list of names that starts at "local", "function"
             // or "for", and ends at "=", ")" or "in".
             var gap = body.AsSpan(previousEnd..match.Index);
             var startsList = token is "local" or "function" or "for";
             isDeclaring = startsList || (isDeclaring && token is not "in" && !gap.ContainsAny('=', ')'));
-            locals += startsList || (isDeclaring && gap.Contains(',')) ? 1 : 0;
+            if (startsList || (isDeclaring && gap.Contains(',')))
+                locals++;
             previousEnd = match.Index + match.Length;
         }
         if (locals > MaxLocals)

@@ -101,7 +101,16 @@ internal static class StringLibrary
             var isLiteral = template[start..] is [_, (byte)'%', ..];
             lua.Buffer.Write(template[..(isLiteral ? start + 1 : start)]);
             template = template[(start + 1)..];
-            template = template[(isLiteral ? 1 : WriteConversion(lua, template, ++position))..];
+            if (isLiteral)
+            {
+                template = template[1..];
+            }
+            else
+            {
+                position++;
+                var conversionLength = WriteConversion(lua, template, position);
+                template = template[conversionLength..];
+            }
         }
         lua.Buffer.Write(template);
         return lua.PushBuffer();
@@ -198,7 +207,10 @@ internal static class StringLibrary
         var start = lua.Buffer.Length;
         lua.Buffer.Write((byte)'%');
         foreach (var flag in flags)
-            lua.Buffer.Write(effectiveFlags.Contains(flag) ? [flag] : []);
+        {
+            if (effectiveFlags.Contains(flag))
+                lua.Buffer.Write(flag);
+        }
         lua.Buffer.Write(sizes);
         var text = lua.FormatNatively(lua.Buffer.Span[start..], number, integer);
         lua.Buffer.Length = start;

@@ -30,12 +30,11 @@ internal static class StructLibrary
             {
                 var text = lua.GetString(position++);
                 lua.ChargeValue(text.Length);
-                lua.Buffer.Write(
-                    text.Length < field.Size ? throw lua.BadArgument(position, "string too short")
-                    : field.Size == 0 ? text
-                    : text[..field.Size]
-                );
-                lua.Buffer.Write(field.Letter == 's' ? "\0"u8 : []);
+                if (text.Length < field.Size)
+                    throw lua.BadArgument(position, "string too short");
+                lua.Buffer.Write(field.Size == 0 ? text : text[..field.Size]);
+                if (field.Letter == 's')
+                    lua.Buffer.Write("\0"u8);
             }
             else if (field.Letter != 'x')
             {
@@ -48,7 +47,8 @@ internal static class StructLibrary
                 };
                 number.Clear();
                 BinaryPrimitives.WriteInt64LittleEndian(number, bits);
-                number[..(field.IsBigEndian ? field.Size : 0)].Reverse();
+                if (field.IsBigEndian)
+                    number[..field.Size].Reverse();
                 lua.Buffer.Write(number[..field.Size]);
             }
         }
@@ -80,8 +80,10 @@ internal static class StructLibrary
                 throw new LuaErrorException("stack overflow (too many results)");
             lua.EnsureSlots();
             lua.ChargeValue(bytes.Length);
-            if (field.Letter != 'x')
-                _ = field.Letter is 'c' or 's' ? lua.Push(bytes) : lua.Push(ToNumber(field, bytes));
+            if (field.Letter is 'c' or 's')
+                lua.Push(bytes);
+            else if (field.Letter != 'x')
+                lua.Push(ToNumber(field, bytes));
         }
         lua.Push(offset + 1.0);
         return lua.Top - lua.Count;

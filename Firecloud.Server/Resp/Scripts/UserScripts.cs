@@ -121,7 +121,8 @@ internal sealed class UserScripts(ScriptSettings settings, long maxIdleBytes, Fa
         lock (_lock)
         {
             _used += elapsed;
-            _usedInline = work.IsCurrentThread ? _usedInline : _usedInline + elapsed;
+            if (!work.IsCurrentThread)
+                _usedInline += elapsed;
         }
         return elapsed;
     }

@@ -110,7 +110,10 @@ internal sealed class EventLoop : PipeScheduler, IAsyncDisposable
     {
         bool mayBlock;
         lock (_gate)
-            mayBlock = _isWaiting = _scheduled.Count == 0 && !_isStopping;
+        {
+            _isWaiting = _scheduled.Count == 0 && !_isStopping;
+            mayBlock = _isWaiting;
+        }
         var readableIds = _epoll.Wait(mayBlock);
         Volatile.Write(ref _isWaiting, false);
         foreach (var id in readableIds)

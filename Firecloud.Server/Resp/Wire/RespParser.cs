@@ -223,10 +223,15 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
 
     // Returns the command name as an array. Reuses the previous command's array if the name is the same, because clients often
     // repeat a command. A long name is not kept, because the client is not charged for it after the command has completed.
-    private byte[] InternName(ReadOnlySpan<byte> name) =>
-        name.SequenceEqual(_lastName) ? _lastName
-        : name.Length > MaxInternedNameBytes ? name.ToArray()
-        : _lastName = name.ToArray();
+    private byte[] InternName(ReadOnlySpan<byte> name)
+    {
+        if (name.SequenceEqual(_lastName))
+            return _lastName;
+        var copy = name.ToArray();
+        if (name.Length <= MaxInternedNameBytes)
+            _lastName = copy;
+        return copy;
+    }
 
     private static byte FirstByte(in ReadOnlySequence<byte> input)
     {

@@ -60,7 +60,8 @@ internal static class PublishCommands
         var message = new ChannelMessage(ChannelNames.ToInternal(call[1], call.Spec.IsSharded), call[2]);
         if (Validate(call) is { } error)
             return Fail(error);
-        var pending = call.Message = new PendingMessage(call.Client, message);
+        var pending = new PendingMessage(call.Client, message);
+        call.Message = pending;
         return writer => writer.Integer(pending.Receivers ?? call.Server.Channels.CountSubscribers(message.Channel));
     }
 

@@ -56,7 +56,11 @@ internal static class ScriptCommands
             Keys = new KeyPositions { CountAt = 2 },
             Summary = summary,
             Atomicity = "Atomic over all keys that the script uses.",
-            Plan = call => (call.Command = Prepare(call, out var error))?.Response ?? Fail(error!),
+            Plan = call =>
+            {
+                call.Command = Prepare(call, out var error);
+                return call.Command?.Response ?? Fail(error!);
+            },
         };
 
     private static ScriptInvocation? Prepare(CommandCall call, out string? error)

@@ -104,7 +104,8 @@ internal sealed class StreamRead(StreamReadOptions options)
         {
             call.SubmitDependent(source.Key, () =>
             {
-                isValid = index == 0 ? getError() is null : isValid;
+                if (index == 0)
+                    isValid = getError() is null;
                 return isValid ? CreateEdit(stream => TryUseGroup(stream, index, Deliver)) : null;
             });
         }

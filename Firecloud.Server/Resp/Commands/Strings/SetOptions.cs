@@ -109,9 +109,15 @@ internal sealed class SetOptions
             return TrySetCondition(comparison.Condition);
         }
         if (call.Is(index, "GET"))
-            return ReturnsPreviousValue = true;
+        {
+            ReturnsPreviousValue = true;
+            return true;
+        }
         if (call.Is(index, "KEEPTTL") && _format is null)
-            return _keepsExpiry = true;
+        {
+            _keepsExpiry = true;
+            return true;
+        }
         if (
             ExpiryFormat.FromOption(call[index]) is not { } format
             || _keepsExpiry
