@@ -1,0 +1,27 @@
+using System.Globalization;
+
+namespace Firecloud.Host.Backup;
+
+/// <summary>Generates and recognizes backup file names. The names of one cluster's backups sort chronologically.</summary>
+internal static class BackupNames
+{
+    /// <summary>Returns an unused backup file path. If a name is taken, its timestamp is advanced by one millisecond.</summary>
+    public static string CreatePath(string directory, BackupHeader header)
+    {
+        for (var time = header.Begun.UtcDateTime; ; time = time.AddMilliseconds(1))
+        {
+            var path = Path.Combine(directory, time.ToString(GetFormat(header.ClusterId), CultureInfo.InvariantCulture));
+            if (header.IsPartial)
+                path = Path.ChangeExtension(path, ".partial.backup");
+            if (!Path.Exists(path))
+                return path;
+        }
+    }
+
+    /// <summary>Returns true if a file name has the form that <see cref="CreatePath"/> generates for a full backup.</summary>
+    public static bool IsGenerated(string name, ulong clusterId) =>
+        DateTime.TryParseExact(name, GetFormat(clusterId), CultureInfo.InvariantCulture, DateTimeStyles.None, out _);
+
+    private static string GetFormat(ulong clusterId) =>
+        string.Create(CultureInfo.InvariantCulture, $"'firecloud-{clusterId:x16}-'yyyyMMdd'T'HHmmss.fff'Z.backup'");
+}
