@@ -1,3 +1,4 @@
+using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 
@@ -42,7 +43,7 @@ internal static class StatusFilter
     private static NodeStatus RestrictToHealth(NodeStatus status) =>
         status with
         {
-            Counters = status.Counters.Where(counter => IsHealthCounter(counter.Key)).ToDictionary(),
+            Counters = status.Counters.Where(counter => CounterTable.IsHealthCounter(counter.Key)).ToDictionary(),
             Operations = [],
             Load = null,
             RefusedCommands = [],
@@ -59,8 +60,6 @@ internal static class StatusFilter
             PendingCompactionBytes = 0,
             FreeBytes = store.Kind == "memory" ? -1 : store.FreeBytes,
         };
-
-    private static bool IsHealthCounter(string name) => name is "shardsOwned" or "divergent" or "datagramsDroppedByKernel";
 
     private static NodeStatus RemoveAdminDetails(NodeStatus status) =>
         status with

@@ -113,7 +113,7 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             ClientSecretsChecksum = UdpTransport.GetClientSecretsChecksum(_system),
             ReloadError = _node.Reloader?.Error,
             Clients = GetClientStatuses(transport),
-            Counters = CollectCounters(transport),
+            Counters = CounterTable.Read(_node.Counters, transport),
             Tls = _node.Counters.Tls,
             Operations = _node.Counters.Operations,
             Load = _node.Load.Status,
@@ -200,65 +200,5 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
         return peer is not { RouteKnown: true } ? "none"
             : peer.Relays.Count == 0 ? "direct"
             : "via " + string.Join(" and ", peer.Relays);
-    }
-
-    private SortedDictionary<string, long> CollectCounters(TransportStatistics? transport)
-    {
-        var counters = _node.Counters;
-        return new SortedDictionary<string, long>(StringComparer.Ordinal)
-        {
-            ["badFrames"] = counters.BadFrames,
-            ["behind"] = counters.RecordsBehind,
-            ["expirationLagSeconds"] = counters.ExpirationLagMs / 1000,
-            ["tombstones"] = counters.Tombstones,
-            ["staleCommitSlots"] = counters.StaleCommitSlots,
-            ["recordsToErase"] = counters.RecordsToErase,
-            ["garbagePages"] = counters.GarbagePages,
-            ["garbagePostponedSeconds"] = counters.GarbagePostponedMs / 1000,
-            ["pagesWritten"] = counters.PagesWritten,
-            ["pagesDeleted"] = counters.PagesDeleted,
-            ["throttledWrites"] = counters.ThrottledWrites,
-            ["cleanupFallbacks"] = counters.CleanupFallbacks,
-            ["cleanupsScheduled"] = counters.CleanupsScheduled,
-            ["clientRequests"] = counters.ClientRequests,
-            ["pubsubDelivered"] = counters.MessagesDelivered,
-            ["pubsubDropped"] = counters.MessagesDropped,
-            ["pubsubPublished"] = counters.MessagesPublished,
-            ["pubsubSubscriptions"] = counters.Subscriptions,
-            ["messagesRefused"] = transport?.MessagesRefused ?? 0,
-            ["datagramsDroppedByKernel"] = transport?.KernelDrops ?? -1,
-            ["datagramsForged"] = transport?.Forged ?? 0,
-            ["datagramsMalformed"] = transport?.Malformed ?? 0,
-            ["datagramsReplayed"] = transport?.Replayed ?? 0,
-            ["datagramsUnsealed"] = transport?.Unsealed ?? 0,
-            ["clientBytes"] = transport?.ClientBytes ?? 0,
-            ["clients"] = transport?.Peers.Count(p => p.Client is not null) ?? 0,
-            ["datagramsWrongVersion"] = transport?.WrongVersion ?? 0,
-            ["datagramsWrongKey"] = transport?.WrongKey ?? 0,
-            ["divergent"] = counters.DivergentKeys,
-            ["evictedKeys"] = counters.EvictedKeys,
-            ["redisClients"] = counters.RedisClients,
-            ["rejectedConnections"] = counters.RejectedConnections,
-            ["recordsRepaired"] = counters.RecordsRepaired,
-            ["keys"] = counters.UserKeys,
-            ["storedKeys"] = counters.Keys,
-            ["ballotRejections"] = counters.BallotRejections,
-            ["recovered"] = counters.RecordsRecovered,
-            ["relayed"] = transport?.Relayed ?? 0,
-            ["replicaResponsesReceived"] = counters.ReplicaResponsesReceived,
-            ["replicaRequestsHandled"] = counters.ReplicaRequestsHandled,
-            ["replicaRequestsSent"] = counters.ReplicaRequestsSent,
-            ["requestsForwarded"] = counters.RequestsForwarded,
-            ["requestsPending"] = counters.RequestsPending,
-            ["requestsSubmitted"] = counters.RequestsSubmitted,
-            ["routeChanges"] = transport?.RouteChanges ?? 0,
-            ["shardsOwned"] = counters.ShardsOwned,
-            ["suspicions"] = transport?.Suspicions ?? 0,
-            ["transactionCommits"] = counters.Transactions.Commits,
-            ["transactionConflicts"] = counters.Transactions.Conflicts,
-            ["transactionLockWaits"] = counters.Transactions.LockWaits,
-            ["transactionLoggedCommits"] = counters.Transactions.LoggedCommits,
-            ["transactionsResolved"] = counters.Transactions.Resolved,
-        };
     }
 }

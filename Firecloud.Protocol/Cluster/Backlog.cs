@@ -37,9 +37,8 @@ internal sealed record Backlog(
             "Wait for the node to erase the moved shards. If the number does not fall, check the node's disk."
         );
 
-    /// <summary>Gets all kinds of backlog.</summary>
-    public static IReadOnlyList<Backlog> All { get; } =
-    [
+    /// <summary>Gets the backlog of records that this node still has to copy.</summary>
+    public static Backlog RecordsBehind { get; } =
         new(
             "behind",
             "records behind",
@@ -53,7 +52,10 @@ internal sealed record Backlog(
             // Even one missing copy matters to an operator who is about to stop another member.
             NormalAmount = 0,
             SingularLabel = "record behind",
-        },
+        };
+
+    /// <summary>Gets the backlog of expired records that await deletion.</summary>
+    public static Backlog ExpirationLag { get; } =
         new(
             "expirationLagSeconds",
             "seconds of expiration lag",
@@ -62,7 +64,10 @@ internal sealed record Backlog(
             60,
             "The time for which the oldest expired record on this node has awaited its deletion, in seconds.",
             "Check the clocks and the health of all cells. Then write fewer keys that expire, or add a cell."
-        ),
+        );
+
+    /// <summary>Gets the backlog of tombstones that await purging.</summary>
+    public static Backlog Tombstones { get; } =
         new(
             "tombstones",
             "tombstones",
@@ -71,7 +76,10 @@ internal sealed record Backlog(
             1_000_000,
             "The number of tombstones on this node that have not been purged yet.",
             "Purging needs every member. Start or replace the members that are down or slow."
-        ),
+        );
+
+    /// <summary>Gets the backlog of idle commit slots that await deletion.</summary>
+    public static Backlog StaleCommitSlots { get; } =
         new(
             "staleCommitSlots",
             "stale commit slots",
@@ -80,8 +88,10 @@ internal sealed record Backlog(
             10_000,
             "The number of idle commit slots that this node has found but not yet deleted.",
             "Let running backups finish, restore unavailable cells, and reuse .NET clients for many transactions."
-        ),
-        RecordsToErase,
+        );
+
+    /// <summary>Gets the backlog of unreachable pages that await deletion.</summary>
+    public static Backlog GarbagePages { get; } =
         new(
             "garbagePages",
             "garbage pages",
@@ -90,7 +100,10 @@ internal sealed record Backlog(
             1_000_000,
             "The number of pages on this node that no list or large collection refers to.",
             "Let running backups finish and check for a slow member. Then change large collections less often."
-        ),
+        );
+
+    /// <summary>Gets the backlog of garbage collection that has been postponed.</summary>
+    public static Backlog GarbagePostponed { get; } =
         new(
             "garbagePostponedSeconds",
             "seconds of postponed garbage collection",
@@ -99,8 +112,11 @@ internal sealed record Backlog(
             3600,
             "The time for which this node has been unable to delete some of the garbage pages, in seconds.",
             "Leave a pause between backups, finish restores and shard moves, and delete corrupt collections."
-        ),
-    ];
+        );
+
+    /// <summary>Gets all kinds of backlog.</summary>
+    public static IReadOnlyList<Backlog> All { get; } =
+    [RecordsBehind, ExpirationLag, Tombstones, StaleCommitSlots, RecordsToErase, GarbagePages, GarbagePostponed];
 
     /// <summary>Describes each backlog of a node that exceeds its <see cref="NormalAmount"/>.</summary>
     public static string[] DescribeSignificant(NodeStatus status) =>

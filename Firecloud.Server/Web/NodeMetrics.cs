@@ -1,5 +1,5 @@
 // Defines the metrics of a node, which follow the OpenTelemetry naming conventions. The values are read from the node status at
-// collection time. docs/reference/metric-list.md is generated from these definitions.
+// collection time. CounterTable defines the metrics of the status counters. docs/reference/metric-list.md is generated from both.
 using System.Diagnostics.Metrics;
 using Akka.Actor;
 using Firecloud.Actors.Load;
@@ -34,279 +34,13 @@ internal sealed class NodeMetrics : IDisposable
         _node = node;
         _time = time;
         _meter = new Meter(new MeterOptions(NodeTelemetry.Name) { Scope = this });
-        AddGauge("firecloud.serving", "{node}", "1 if this node can serve requests, otherwise 0.", s => s.Serving ? 1 : 0);
-        AddGauge(
-            "firecloud.votes.reachable",
-            "{vote}",
-            "The total votes of the voting members that this node can reach, including its own.",
-            s => s.VotesReachable
-        );
-        AddGauge("firecloud.reload.failed", "{node}", "1 if the last reload of the credentials failed, otherwise 0.", s =>
-            s.ReloadError is null ? 0 : 1
-        );
-        AddGauge("firecloud.users.checksum", "{checksum}", "A checksum that is equal on nodes with the same users.", s =>
-            s.UsersChecksum
-        );
-        AddGauge("firecloud.votes.needed", "{vote}", "The number of votes required for a quorum.", s => s.VotesNeeded);
-        AddGauge(
-            "firecloud.votes.spare",
-            "{vote}",
-            "The number of spare votes: the votes of the reachable members that are not slow, minus the quorum size, minus the votes of the peer among them that has the most. A negative value means that losing that peer would leave this node without a healthy quorum.",
-            s => s.GetSpareVotes()
-        );
-        AddHealthMetrics();
-        AddGauge(
-            "firecloud.keys",
-            "{key}",
-            "The number of keys that have a value on this node, without locks and internal records.",
-            s => s.Counters["keys"]
-        );
-        AddGauge("firecloud.shards.owned", "{shard}", "The number of shards that this node owns.", s =>
-            s.Counters["shardsOwned"]
-        );
-        foreach (var backlog in Backlog.All)
-            AddGauge(backlog.Metric, backlog.Unit, backlog.Description, s => s.Counters[backlog.Counter]);
-        AddCounter(
-            "firecloud.writes.throttled",
-            "{write}",
-            "The number of writes to this node's shards that were delayed because background work had fallen behind.",
-            "throttledWrites"
-        );
-        AddCounter("firecloud.pages.written", "{page}", "The number of pages written to this node's shards.", "pagesWritten");
-        AddCounter("firecloud.pages.deleted", "{page}", "The number of pages deleted from this node's shards.", "pagesDeleted");
-        AddGauge("firecloud.store.free", "By", "The space that is left until new values are refused, in bytes.", s =>
-            s.Store?.FreeBytes ?? -1
-        );
-        AddGauge("firecloud.store.capacity", "By", "The size of the data at which new values are refused, in bytes.", s =>
-            s.Store?.CapacityBytes ?? 0
-        );
-        AddCounter("firecloud.evictions", "{key}", "The number of cache entries that this node has evicted.", "evictedKeys");
+        AddCounterMetrics();
+        AddMembershipMetrics();
+        AddStoreMetrics();
+        AddLinkMetrics();
+        AddSecurityMetrics();
         AddClientMetrics();
-        AddGauge("firecloud.store.full", "{node}", "1 if the store is too full to accept new values, otherwise 0.", s =>
-            s.Store is { Full: true } ? 1 : 0
-        );
-        AddGauge("firecloud.store.low", "{node}", "1 if the store is full or nearly full, otherwise 0.", s =>
-            s.Store is { Low: true } ? 1 : 0
-        );
-        AddGauge("firecloud.store.size", "By", "The size of the stored data, in bytes.", s => s.Store?.SizeBytes ?? 0);
-        AddGauge(
-            "firecloud.store.pending_compaction",
-            "By",
-            "The number of bytes awaiting compaction. A large backlog stalls writes.",
-            s => s.Store?.PendingCompactionBytes ?? 0
-        );
-        _meter.CreateObservableCounter(
-            "firecloud.store.background_errors",
-            () => Measure<long>(status => [new(status.Store?.BackgroundErrors ?? 0)]),
-            "{error}",
-            "The number of flushes and compactions that have failed since the store was opened."
-        );
-        AddGauge(
-            "firecloud.recovering",
-            "{node}",
-            "1 if this node is recovering its state from the other members, otherwise 0.",
-            s => s.State == "recovering" ? 1 : 0
-        );
-        AddGauge(
-            "firecloud.recovery.records",
-            "{record}",
-            "The number of records that this node received during its last recovery.",
-            s => s.Counters["recovered"]
-        );
-        AddGauge("firecloud.members.changing", "{change}", "1 if a membership change is in progress, otherwise 0.", s =>
-            s.Change is null ? 0 : 1
-        );
-        AddGauge(
-            "firecloud.requests.pending",
-            "{request}",
-            "The number of requests in flight in this node's gateway. Requests of remote .NET clients are not included.",
-            s => s.Counters["requestsPending"]
-        );
-        AddCounter(
-            "firecloud.transactions.commits",
-            "{commit}",
-            "The number of transactions that committed writes. Each commit is counted on the node that owns its commit slot.",
-            "transactionCommits"
-        );
-        AddCounter(
-            "firecloud.transactions.logged_commits",
-            "{commit}",
-            "The number of commits that used the commit log. The other commits used replicated locks, which take more round trips.",
-            "transactionLoggedCommits"
-        );
-        AddCounter(
-            "firecloud.transactions.conflicts",
-            "{conflict}",
-            "The number of times that a transaction found one of this node's keys changed, or locked by an older transaction, and had to start again.",
-            "transactionConflicts"
-        );
-        AddCounter(
-            "firecloud.transactions.lock_waits",
-            "{request}",
-            "The number of requests that waited on this node for a transaction lock.",
-            "transactionLockWaits"
-        );
-        AddCounter(
-            "firecloud.transactions.resolved",
-            "{transaction}",
-            "The number of times that this node completed or aborted a transaction because its locks were overdue. An increase means that clients stop or stall during transactions.",
-            "transactionsResolved"
-        );
-        AddGauge(
-            "firecloud.pubsub.subscriptions",
-            "{subscription}",
-            "The number of subscriptions of this node's Redis clients to channels and patterns.",
-            s => s.Counters["pubsubSubscriptions"]
-        );
-        AddCounter(
-            "firecloud.pubsub.published",
-            "{message}",
-            "The number of messages that this node's clients have published.",
-            "pubsubPublished"
-        );
-        AddCounter(
-            "firecloud.pubsub.delivered",
-            "{message}",
-            "The number of published messages that were queued for this node's clients, counted once per subscription.",
-            "pubsubDelivered"
-        );
-        AddCounter(
-            "firecloud.pubsub.dropped",
-            "{message}",
-            "The number of messages published at this node that were discarded before a member acknowledged them, counted once per member. An increase is expected while a member is down.",
-            "pubsubDropped"
-        );
-        AddCounter(
-            "firecloud.ballot.rejections",
-            "{rejection}",
-            "The number of requests from this node that a replica rejected because it had promised a higher ballot. An increase means that two nodes are competing for a shard.",
-            "ballotRejections"
-        );
-        AddCounter(
-            "firecloud.requests.completed",
-            "{request}",
-            "The number of completed client requests, with any outcome. Each request is counted on one node, whichever protocol it used.",
-            "clientRequests"
-        );
-        AddCounter(
-            "firecloud.batches.forwarded",
-            "{batch}",
-            "The number of request batches forwarded to shard owners on other nodes.",
-            "requestsForwarded"
-        );
-        AddCounter(
-            "firecloud.records.repaired",
-            "{record}",
-            "The number of records copied from other members by anti-entropy or read repair.",
-            "recordsRepaired"
-        );
-        AddCounter(
-            "firecloud.records.divergent",
-            "{key}",
-            "The number of keys found with different values for the same version. Any value above 0 indicates a bug.",
-            "divergent"
-        );
-        AddCounter(
-            "firecloud.frames.bad",
-            "{frame}",
-            "The number of incoming messages dropped because they could not be decoded.",
-            "badFrames"
-        );
-        AddCounter(
-            "firecloud.datagrams.forged",
-            "{datagram}",
-            "The number of datagrams dropped because they failed authentication.",
-            "datagramsForged"
-        );
-        AddCounter(
-            "firecloud.datagrams.replayed",
-            "{datagram}",
-            "The number of datagrams dropped as duplicates or replays.",
-            "datagramsReplayed"
-        );
-        AddCounter(
-            "firecloud.datagrams.dropped",
-            "{datagram}",
-            "The number of datagrams that the kernel dropped because the receive buffer was full.",
-            "datagramsDroppedByKernel"
-        );
-        AddCounter(
-            "firecloud.datagrams.relayed",
-            "{datagram}",
-            "The number of datagrams that this node relayed for other nodes.",
-            "relayed"
-        );
-        AddCounter(
-            "firecloud.routes.changed",
-            "{route}",
-            "The number of times that the route to a member changed.",
-            "routeChanges"
-        );
-        AddCounter(
-            "firecloud.suspicions",
-            "{suspicion}",
-            "The number of times that this node suspected an unresponsive member of having failed.",
-            "suspicions"
-        );
-        AddMemberGauge("firecloud.member.reachable", "{member}", "1 if the member is reachable from this node, otherwise 0.", m =>
-            m.Reachable ? 1 : 0
-        );
-        AddMemberGauge(
-            "firecloud.member.voting",
-            "{member}",
-            "1 if the member is reachable from this node and is voting, otherwise 0.",
-            m => m is { Reachable: true, Voting: true } ? 1 : 0
-        );
-        AddMemberGauge(
-            "firecloud.link.relays",
-            "{node}",
-            "The number of relay nodes on the route to the member: 0 for a direct link, or -1 if there is no route.",
-            GetRelayCount
-        );
-        AddMemberGauge("firecloud.link.round_trip", "s", "The smoothed round-trip time to the member, in seconds.", m =>
-            m.Link is { RoundTripMicros: > 0 and var micros } ? micros / 1e6 : null
-        );
-        AddLinkCounter("firecloud.link.datagrams", "{datagram}", "The number of datagrams sent to the member.", l =>
-            l.DatagramsOut
-        );
-        AddLinkCounter(
-            "firecloud.link.datagrams.lost",
-            "{datagram}",
-            "The number of datagrams sent to the member that were lost.",
-            l => l.DatagramsLost
-        );
-        AddLinkCounter("firecloud.link.sent", "By", "The number of bytes sent to the member.", l => l.BytesOut);
-        AddLinkCounter("firecloud.link.received", "By", "The number of bytes received from the member.", l => l.BytesIn);
-        AddGauge(
-            "firecloud.tls.certificate.expiry_timestamp",
-            "s",
-            "The Unix time at which the server certificate or one of its intermediate certificates expires, or 0 if none is configured.",
-            s => (s.Tls?.CertificateExpiryMs ?? 0) / 1000
-        );
-        AddGauge(
-            "firecloud.tls.client_ca.expiry_timestamp",
-            "s",
-            "The Unix time at which the first authority for client certificates expires, or 0 if none is configured.",
-            s => (s.Tls?.ClientCaExpiryMs ?? 0) / 1000
-        );
-        AddGauge(
-            "firecloud.tls.client_crl.expiry_timestamp",
-            "s",
-            "The Unix time at which the first revocation list expires, or 0 if none is configured.",
-            s => (s.Tls?.ClientCrlExpiryMs ?? 0) / 1000
-        );
-        _meter.CreateObservableGauge(
-            "firecloud.backup.last_success_timestamp",
-            () => Measure<long>(_ => Volatile.Read(ref _lastBackupUnixMs) is >= 0 and var ms ? [new(ms / 1000)] : []),
-            "s",
-            "The Unix time at which the last successful backup of the cluster started, or 0 if there has been none."
-        );
-        _meter.CreateObservableCounter(
-            "firecloud.resp.refused_commands",
-            () => Measure(MeasureRefusedCommands),
-            "{command}",
-            "The number of Redis commands that were refused as unsupported or disabled. The label firecloud_command is the name, or unknown."
-        );
+        AddHealthMetrics();
         AddScaleOutMetrics();
     }
 
@@ -329,6 +63,129 @@ internal sealed class NodeMetrics : IDisposable
         }
     }
 
+    private void AddMembershipMetrics()
+    {
+        AddGauge("firecloud.serving", "{node}", "1 if this node can serve requests, otherwise 0.", s => s.Serving ? 1 : 0);
+        AddGauge(
+            "firecloud.votes.reachable",
+            "{vote}",
+            "The total votes of the voting members that this node can reach, including its own.",
+            s => s.VotesReachable
+        );
+        AddGauge("firecloud.votes.needed", "{vote}", "The number of votes required for a quorum.", s => s.VotesNeeded);
+        AddGauge(
+            "firecloud.votes.spare",
+            "{vote}",
+            "The number of spare votes: the votes of the reachable members that are not slow, minus the quorum size, minus the votes of the peer among them that has the most. A negative value means that losing that peer would leave this node without a healthy quorum.",
+            s => s.GetSpareVotes()
+        );
+        AddGauge(
+            "firecloud.recovering",
+            "{node}",
+            "1 if this node is recovering its state from the other members, otherwise 0.",
+            s => s.State == "recovering" ? 1 : 0
+        );
+        AddGauge("firecloud.members.changing", "{change}", "1 if a membership change is in progress, otherwise 0.", s =>
+            s.Change is null ? 0 : 1
+        );
+        AddMemberGauge("firecloud.member.reachable", "{member}", "1 if the member is reachable from this node, otherwise 0.", m =>
+            m.Reachable ? 1 : 0
+        );
+        AddMemberGauge(
+            "firecloud.member.voting",
+            "{member}",
+            "1 if the member is reachable from this node and is voting, otherwise 0.",
+            m => m is { Reachable: true, Voting: true } ? 1 : 0
+        );
+    }
+
+    private void AddStoreMetrics()
+    {
+        AddGauge("firecloud.store.free", "By", "The space that is left until new values are refused, in bytes.", s =>
+            s.Store?.FreeBytes ?? -1
+        );
+        AddGauge("firecloud.store.capacity", "By", "The size of the data at which new values are refused, in bytes.", s =>
+            s.Store?.CapacityBytes ?? 0
+        );
+        AddGauge("firecloud.store.full", "{node}", "1 if the store is too full to accept new values, otherwise 0.", s =>
+            s.Store is { Full: true } ? 1 : 0
+        );
+        AddGauge("firecloud.store.low", "{node}", "1 if the store is full or nearly full, otherwise 0.", s =>
+            s.Store is { Low: true } ? 1 : 0
+        );
+        AddGauge("firecloud.store.size", "By", "The size of the stored data, in bytes.", s => s.Store?.SizeBytes ?? 0);
+        AddGauge(
+            "firecloud.store.pending_compaction",
+            "By",
+            "The number of bytes awaiting compaction. A large backlog stalls writes.",
+            s => s.Store?.PendingCompactionBytes ?? 0
+        );
+        AddCounter(
+            "firecloud.store.background_errors",
+            "{error}",
+            "The number of flushes and compactions that have failed since the store was opened.",
+            s => s.Store?.BackgroundErrors ?? 0
+        );
+        _meter.CreateObservableGauge(
+            "firecloud.backup.last_success_timestamp",
+            () => Measure<long>(_ => Volatile.Read(ref _lastBackupUnixMs) is >= 0 and var ms ? [new(ms / 1000)] : []),
+            "s",
+            "The Unix time at which the last successful backup of the cluster started, or 0 if there has been none."
+        );
+    }
+
+    private void AddLinkMetrics()
+    {
+        AddMemberGauge(
+            "firecloud.link.relays",
+            "{node}",
+            "The number of relay nodes on the route to the member: 0 for a direct link, or -1 if there is no route.",
+            GetRelayCount
+        );
+        AddMemberGauge("firecloud.link.round_trip", "s", "The smoothed round-trip time to the member, in seconds.", m =>
+            m.Link is { RoundTripMicros: > 0 and var micros } ? micros / 1e6 : null
+        );
+        AddLinkCounter("firecloud.link.datagrams", "{datagram}", "The number of datagrams sent to the member.", l =>
+            l.DatagramsOut
+        );
+        AddLinkCounter(
+            "firecloud.link.datagrams.lost",
+            "{datagram}",
+            "The number of datagrams sent to the member that were lost.",
+            l => l.DatagramsLost
+        );
+        AddLinkCounter("firecloud.link.sent", "By", "The number of bytes sent to the member.", l => l.BytesOut);
+        AddLinkCounter("firecloud.link.received", "By", "The number of bytes received from the member.", l => l.BytesIn);
+    }
+
+    private void AddSecurityMetrics()
+    {
+        AddGauge("firecloud.reload.failed", "{node}", "1 if the last reload of the credentials failed, otherwise 0.", s =>
+            s.ReloadError is null ? 0 : 1
+        );
+        AddGauge("firecloud.users.checksum", "{checksum}", "A checksum that is equal on nodes with the same users.", s =>
+            s.UsersChecksum
+        );
+        AddGauge(
+            "firecloud.tls.certificate.expiry_timestamp",
+            "s",
+            "The Unix time at which the server certificate or one of its intermediate certificates expires, or 0 if none is configured.",
+            s => (s.Tls?.CertificateExpiryMs ?? 0) / 1000
+        );
+        AddGauge(
+            "firecloud.tls.client_ca.expiry_timestamp",
+            "s",
+            "The Unix time at which the first authority for client certificates expires, or 0 if none is configured.",
+            s => (s.Tls?.ClientCaExpiryMs ?? 0) / 1000
+        );
+        AddGauge(
+            "firecloud.tls.client_crl.expiry_timestamp",
+            "s",
+            "The Unix time at which the first revocation list expires, or 0 if none is configured.",
+            s => (s.Tls?.ClientCrlExpiryMs ?? 0) / 1000
+        );
+    }
+
     private void AddClientMetrics()
     {
         _meter.CreateObservableGauge(
@@ -337,15 +194,11 @@ internal sealed class NodeMetrics : IDisposable
             "{node}",
             "Always 1. The label firecloud_version is the version that this node runs."
         );
-        AddGauge("firecloud.resp.clients", "{client}", "The number of connected Redis clients.", s => s.Counters["redisClients"]);
-        AddGauge("firecloud.dotnet.clients", "{client}", "The number of connected .NET clients that use a client secret.", s =>
-            s.Counters["clients"]
-        );
-        AddCounter(
-            "firecloud.resp.rejected_connections",
-            "{connection}",
-            "The number of Redis connections that were rejected.",
-            "rejectedConnections"
+        _meter.CreateObservableCounter(
+            "firecloud.resp.refused_commands",
+            () => Measure(MeasureRefusedCommands),
+            "{command}",
+            "The number of Redis commands that were refused as unsupported or disabled. The label firecloud_command is the name, or unknown."
         );
         AddLoadCounters("user", totals => totals.User);
         AddLoadCounters("command", totals => totals.Command);
@@ -525,13 +378,21 @@ internal sealed class NodeMetrics : IDisposable
             description
         );
 
-    private void AddCounter(string name, string unit, string description, string counter) =>
-        _meter.CreateObservableCounter(
-            name,
-            () => Measure<long>(status => [new Measurement<long>(Math.Max(0, status.Counters[counter]))]),
-            unit,
-            description
-        );
+    private void AddCounterMetrics()
+    {
+        foreach (var counter in CounterTable.Rows)
+        {
+            if (counter.Metric is not { } metric)
+                continue;
+            if (metric.IsCumulative)
+                AddCounter(metric.Name, metric.Unit, metric.Description, s => Math.Max(0, s.Counters[counter.Name]));
+            else
+                AddGauge(metric.Name, metric.Unit, metric.Description, s => s.Counters[counter.Name]);
+        }
+    }
+
+    private void AddCounter(string name, string unit, string description, Func<NodeStatus, long> value) =>
+        _meter.CreateObservableCounter(name, () => Measure<long>(status => [new(value(status))]), unit, description);
 
     private void AddMemberGauge(string name, string unit, string description, Func<MemberStatus, double?> value) =>
         _meter.CreateObservableGauge(
