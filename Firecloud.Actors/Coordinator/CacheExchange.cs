@@ -55,6 +55,6 @@ internal sealed class CacheExchange
             return;
         var frame = node.EncodeToSend(report);
         foreach (var member in members)
-            frame.TrySendTo(node.Peers[member].Coordinator, ActorRefs.NoSender, RecentUse.FirstVersion);
+            frame.SendTo(node.Peers[member].Coordinator, ActorRefs.NoSender);
     }
 }

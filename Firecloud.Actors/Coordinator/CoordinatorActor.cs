@@ -325,7 +325,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var frame = _node.EncodeToSend(deltas);
         foreach (var member in members)
         {
-            if (!frame.TrySendTo(_node.Peers[member].Replica, ActorRefs.NoSender, DeltaCodec.FirstVersion))
+            if (!frame.SendTo(_node.Peers[member].Replica, ActorRefs.NoSender))
                 members = members.Without(member);
         }
         return members;

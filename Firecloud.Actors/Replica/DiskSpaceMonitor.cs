@@ -124,9 +124,8 @@ internal sealed class DiskSpaceMonitor(
         Node.Peers[Node.Self].Coordinator.Tell(report, ActorRefs.NoSender);
         foreach (var peer in Node.Others)
         {
-            if (!Node.EncodeToSend(report).TrySendTo(peer.Coordinator, ActorRefs.NoSender, CacheSpace.FirstVersion) && isFull)
-                Node.EncodeToSend(new CachesFull(Node.Self))
-                    .TrySendTo(peer.Coordinator, ActorRefs.NoSender, CachesFull.FirstVersion);
+            if (!Node.EncodeToSend(report).SendTo(peer.Coordinator, ActorRefs.NoSender) && isFull)
+                Node.EncodeToSend(new CachesFull(Node.Self)).SendTo(peer.Coordinator, ActorRefs.NoSender);
         }
     }
 

@@ -412,12 +412,22 @@ internal sealed class NodeContext
         return new LinkDelays(congested, delaysMs);
     }
 
-    public Frame Encode(object message) => new(_codec.Encode(message, ClusterId)) { MayBeOvertaken = MayBeOvertaken(message) };
+    public Frame Encode(object message) => Encode(message, ClusterId);
 
     /// <summary>
     /// Encodes a message without copying the bytes. The frame must be sent before this thread encodes another message.
     /// </summary>
-    public OutgoingFrame EncodeToSend(object message) => new(_codec.EncodeToSpan(message, ClusterId), MayBeOvertaken(message));
+    public OutgoingFrame EncodeToSend(object message)
+    {
+        var bytes = _codec.EncodeToSpan(message, ClusterId, out var minVersion);
+        return new OutgoingFrame(bytes, minVersion, MayBeOvertaken(message));
+    }
+
+    private Frame Encode(object message, ulong clusterId)
+    {
+        var bytes = _codec.EncodeToSpan(message, clusterId, out var minVersion);
+        return new Frame(bytes.ToArray()) { MinVersion = minVersion, MayBeOvertaken = MayBeOvertaken(message) };
+    }
 
     // Allow later frames to overtake the messages that can contain a large commit. Gateway requests can also contain one, but
     // must stay in order, because a coordinator drops a batch of requests that arrives out of order.
@@ -427,11 +437,16 @@ internal sealed class NodeContext
     /// <summary>
     /// Encodes a message without a cluster ID, so that any node can decode it regardless of the cluster that it belongs to.
     /// </summary>
-    public Frame EncodeWithoutClusterId(object message) => new(_codec.Encode(message));
+    public Frame EncodeWithoutClusterId(object message) => Encode(message, clusterId: 0);
 
     /// <summary>Returns true if the frame was encoded in a different epoch, in which case its content must be ignored.</summary>
-    public bool IsFromOtherEpoch(Frame frame) =>
-        Codec.PeekEpoch(frame.Bytes.Span) is not 0 and var epoch && epoch != Configuration.Epoch;
+    public bool IsFromOtherEpoch(Frame frame)
+    {
+        var bytes = frame.Bytes.Span;
+        var epoch = Codec.PeekEpoch(bytes);
+        // A frame without an epoch is either valid in every epoch or malformed, which the decoder reports.
+        return epoch != 0 && !Rules.Protocol.Reconfiguration.MayProcess(Codec.PeekKind(bytes), epoch, Configuration.Epoch);
+    }
 
     /// <summary>Decodes a frame. Returns false if the frame is malformed or comes from another cluster or epoch.</summary>
     public bool TryDecode(Frame frame, out object message) => TryDecode(frame, frame.MayBeFromClient, out message);

@@ -8,22 +8,14 @@ namespace Firecloud.Protocol.Messages;
 /// The free cache space in bytes, including garbage that the store will reclaim. The value can be negative.
 /// </param>
 /// <param name="IsFull">True if the caches must not grow until the store has reclaimed space.</param>
-internal sealed record CacheSpace(int From, long FreeBytes, bool IsFull)
-{
-    /// <summary>The first protocol version that supports this message.</summary>
-    public const byte FirstVersion = 11;
-}
+internal sealed record CacheSpace(int From, long FreeBytes, bool IsFull);
 
 /// <summary>
 /// Reports that a member has no cache space left. It is sent instead of <see cref="CacheSpace"/> to peers that use the previous
 /// protocol version.
 /// </summary>
 /// <param name="From">The index of the member.</param>
-internal sealed record CachesFull(int From)
-{
-    /// <summary>The first protocol version that supports this message.</summary>
-    public const byte FirstVersion = 10;
-}
+internal sealed record CachesFull(int From);
 
 /// <summary>Reports when cache entries were last used.</summary>
 /// <param name="Buckets">
@@ -31,9 +23,6 @@ internal sealed record CachesFull(int From)
 /// </param>
 internal sealed record RecentUse(IReadOnlyList<(int Index, long AgeMs)> Buckets)
 {
-    /// <summary>The first protocol version that supports this message.</summary>
-    public const byte FirstVersion = 11;
-
     /// <summary>The number of buckets in a recency table.</summary>
     public const int BucketCount = 1 << 20;
 }

@@ -1,5 +1,5 @@
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Safety;
 
@@ -13,12 +13,12 @@ internal class ReconfigurationRules
     public virtual bool IsSameEpoch(uint remote, uint local) => remote == local;
 
     /// <summary>
-    /// Returns true if a message may be processed even though it comes from another epoch. Most messages may not, because quorums
-    /// of different epochs need not intersect. Gateway requests and replies may, because a request specifies its ballot and a
-    /// decided result never changes. Mutation tests cover this rule with the mutant RecoverAcrossEpochs.
+    /// Returns true if a message from another node or a client may be processed in the local epoch. A kind whose scope in
+    /// <see cref="MessageTable"/> is the sender's epoch must not cross epochs, because quorums of different epochs need not
+    /// intersect. Mutation tests cover this rule with the mutant RecoverAcrossEpochs.
     /// </summary>
-    public virtual bool CanCrossEpochs(object message) =>
-        message is RequestBatch or ReplyBatch or ConfigurationUpdate or ConfigurationUpdateRequest;
+    public virtual bool MayProcess(MessageKind kind, uint senderEpoch, uint localEpoch) =>
+        IsSameEpoch(senderEpoch, localEpoch) || !MessageTable.IsEpochScoped(kind);
 
     /// <summary>
     /// Returns true if a store was created for the member's current membership in the cluster. A member that was removed and

@@ -47,7 +47,7 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor, ClientRo
     /// <param name="sender">The sending actor, or null.</param>
     /// <param name="mayBeOvertaken">True if later frames may arrive before this one.</param>
     /// <param name="minVersion">The protocol version that the session must have.</param>
-    public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender, bool mayBeOvertaken, byte minVersion = 0) =>
+    public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender, bool mayBeOvertaken, byte minVersion) =>
         _isEnabled
         && (client is null ? fastPath.FindHandle(actor.Path.Address) : client.Handle) is { CanUseFastPath: true } handle
         && handle.Version >= minVersion
@@ -65,7 +65,9 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor, ClientRo
             actor.Tell(message, sender);
             return;
         }
-        if (TryWrite(frame.Bytes.Span, sender, frame.MayBeOvertaken) || client is not null)
+        if (TryWrite(frame.Bytes.Span, sender, frame.MayBeOvertaken, frame.MinVersion))
+            return;
+        if (client is not null || frame.MinVersion > 0)
             return;
         // Track the frame as queued in Akka.Remote, so that later frames cannot overtake it on the fast path. If there is no
         // association yet, use a placeholder backlog, which forces the next frame through Akka.Remote too.

@@ -77,8 +77,6 @@ internal sealed class SimHub(Simulation simulation, SimNode node, Replica replic
 
     private void SendToSelf(GetCompleted completed) => simulation.Network.Send(node.Id, node.Id, completed, _configuration.Epoch);
 
-    /// <summary>
-    /// A message that a node sends to itself to deliver the result of a get to its watch hub. The message carries no epoch.
-    /// </summary>
+    /// <summary>A message that a node sends to itself to deliver the result of a get to its watch hub.</summary>
     public sealed record GetCompleted(Key Key, OperationResult Result);
 }

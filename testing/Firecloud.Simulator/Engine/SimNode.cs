@@ -8,6 +8,7 @@ using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Simulator.Engine;
 
@@ -283,6 +284,14 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             return;
         }
         var isReplicaPage = _replica.IsOwnPage(message);
+        var isForReplica = message is RangePage ? isReplicaPage : Packet.IsForReplica(message);
+        var localEpoch = isForReplica ? _replica.Epoch : Coordinator!.Epoch;
+        // A real node filters frames, and its actors send each other local messages without a frame.
+        if (from != id && !simulation.Rules.Reconfiguration.MayProcess(MessageTable.GetFormat(message).Kind, epoch, localEpoch))
+        {
+            HandleEpochMismatch(from, epoch, localEpoch);
+            return;
+        }
         if (!isReplicaPage && (Master.TryHandle(from, message) || Ranges?.TryHandle(from, message) == true))
             return;
         if (!isReplicaPage && message is RangePage)
@@ -298,16 +307,6 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             Scheduler.BeforeInput();
             Links.Handle(from, message);
             Scheduler.AfterInput();
-            return;
-        }
-        var localEpoch = isReplicaPage || Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
-        if (
-            !simulation.Rules.Reconfiguration.IsSameEpoch(epoch, localEpoch)
-            && !simulation.Rules.Reconfiguration.CanCrossEpochs(message)
-            && message is not SimHub.GetCompleted
-        )
-        {
-            HandleEpochMismatch(from, epoch, localEpoch);
             return;
         }
         switch (message)
@@ -347,7 +346,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     // sender is ahead, this node requests the sender's configuration.
     private void HandleEpochMismatch(int from, uint epoch, uint localEpoch)
     {
-        if (from == id || from >= simulation.NodeCount)
+        if (from >= simulation.NodeCount)
             return;
         if (epoch < localEpoch)
             simulation.Network.Send(id, from, new ConfigurationUpdate(InstalledConfiguration), localEpoch);

@@ -4,6 +4,7 @@ using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Wire;
 using Firecloud.Simulator.Engine;
 
 namespace Firecloud.Simulator.Mutation;
@@ -250,19 +251,17 @@ internal static class MutantRules
         public override bool IsStoreOf(uint storeJoinedInEpoch, Member member) => true;
     }
 
-    // This mutant lets recovery use responses from another epoch, but only from the first three member slots, which exist in
-    // every epoch. A response from any other slot would merely crash the recovery.
     internal sealed class RecoverAcrossEpochs : ReconfigurationRules
     {
-        public override bool CanCrossEpochs(object message) =>
-            base.CanCrossEpochs(message)
-            || message
-                is RangePageRequest
-                    or RangePage { From: < 3 }
-                    or IncarnationRequest
-                    or IncarnationResponse { From: < 3 }
-                    or RegisterIncarnation
-                    or RegisterIncarnationAck { From: < 3 };
+        public override bool MayProcess(MessageKind kind, uint senderEpoch, uint localEpoch) =>
+            base.MayProcess(kind, senderEpoch, localEpoch)
+            || kind
+                is MessageKind.RangePageRequest
+                    or MessageKind.RangePage
+                    or MessageKind.IncarnationRequest
+                    or MessageKind.IncarnationResponse
+                    or MessageKind.RegisterIncarnation
+                    or MessageKind.RegisterIncarnationAck;
     }
 
     internal sealed class ReconfigureWithoutQuorumOverlap : ReconfigurationRules

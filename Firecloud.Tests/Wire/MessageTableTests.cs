@@ -1,0 +1,42 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Wire;
+using Xunit;
+
+namespace Firecloud.Tests.Wire;
+
+public sealed class MessageTableTests
+{
+    // Rows are found by the exact type of a message, so an instance of a derived type would have no encoding.
+    [Fact]
+    public void Every_message_kind_has_a_row_with_a_sealed_type() =>
+        Assert.All(Enum.GetValues<MessageKind>(), kind => Assert.True(MessageTable.Find(kind)?.Type.IsSealed));
+
+    [Fact]
+    public void Encoder_reports_the_first_version_that_can_decode_each_frame()
+    {
+        Assert.Equal(11, GetMinVersion(new CacheSpace(0, 0, IsFull: true)));
+        Assert.Equal(11, GetMinVersion(new RecentUse([])));
+        Assert.Equal(10, GetMinVersion(new CachesFull(0)));
+        Assert.Equal(0, GetMinVersion(new StatusRequest()));
+    }
+
+    [Theory]
+    [InlineData((byte)MessageKind.ReplicaRequest, false)]
+    [InlineData((byte)MessageKind.RegisterIncarnationAck, false)]
+    [InlineData((byte)MessageKind.Requests, true)]
+    [InlineData((byte)MessageKind.Announcements, true)]
+    public void Epoch_filter_passes_a_message_of_another_epoch_only_if_its_kind_is_unscoped(byte kind, bool crossesEpochs)
+    {
+        var rules = Rules.Protocol.Reconfiguration;
+        Assert.True(rules.MayProcess((MessageKind)kind, senderEpoch: 2, localEpoch: 2));
+        Assert.Equal(crossesEpochs, rules.MayProcess((MessageKind)kind, senderEpoch: 1, localEpoch: 2));
+        Assert.Equal(crossesEpochs, rules.MayProcess((MessageKind)kind, senderEpoch: 3, localEpoch: 2));
+    }
+
+    private static byte GetMinVersion(object message)
+    {
+        Codec.AnyCluster.EncodeToSpan(message, clusterId: 0, out var minVersion);
+        return minVersion;
+    }
+}
