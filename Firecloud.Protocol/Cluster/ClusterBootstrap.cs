@@ -321,8 +321,22 @@ internal sealed class ClusterBootstrap
         _responded = _responded.With(member);
         CheckStoreFreshness(response);
         TryStartVoting();
-        if (State != NodeState.Waiting || DescribeMissingDeclaration() is not null)
-            return;
+        if (State == NodeState.Waiting && DescribeMissingDeclaration() is null)
+            TryJoin(response);
+        if (State == NodeState.Recovering)
+            CheckRecoveringStore(response);
+    }
+
+    // A copy from before the store's first recovery is empty, but the members remember its ID with later batches. If it recovered
+    // under that ID, those batches would look like the writes of a second process.
+    private void CheckRecoveringStore(HeartbeatResponse response)
+    {
+        if (_freshness.GetMissingWritesReason(response, isVoting: false) is { } reason)
+            StaleStoreReason ??= $"The store is a stale copy: {reason}";
+    }
+
+    private void TryJoin(HeartbeatResponse response)
+    {
         if (response.ClusterId != 0)
             Join(response.ClusterId, response.InitialStoreIds);
         else if (_self == BootstrapNode)

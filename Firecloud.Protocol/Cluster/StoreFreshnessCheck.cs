@@ -92,10 +92,16 @@ internal sealed class StoreFreshnessCheck(
     /// </remarks>
     public string? GetStaleStoreReason(HeartbeatResponse response, bool isVoting)
     {
-        var synced = GetReportedBatch(isVoting);
         var incarnation = getCrashVector()[self];
         if (response.Incarnation > incarnation)
             return $"this member has recovered since the store was last used (the store has incarnation {incarnation}, but member {response.From} knows incarnation {response.Incarnation}).";
+        return GetMissingWritesReason(response, isVoting);
+    }
+
+    /// <summary>Checks only the batch number, which also applies to an empty store. Returns the reason or null.</summary>
+    public string? GetMissingWritesReason(HeartbeatResponse response, bool isVoting)
+    {
+        var synced = GetReportedBatch(isVoting);
         if (response.NewestBatch == StoreWatermark.UsedConcurrently)
             return $"member {response.From} reports that two processes used the store concurrently.";
         return response.NewestBatch > synced

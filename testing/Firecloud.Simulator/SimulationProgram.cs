@@ -96,6 +96,7 @@ internal static class SimulationProgram
     {
         var stopwatch = Stopwatch.StartNew();
         var (started, finished, failed, events) = (0L, 0L, 0L, 0L);
+        var withHeartbeats = 0L;
         var startTimes = new ConcurrentDictionary<ulong, TimeSpan>();
         var (coverage, moves, traces) = (new TransactionCoverage(), 0L, 0ul);
         Console.WriteLine($"Running seeds starting at {first} on {Environment.ProcessorCount} cores.");
@@ -107,6 +108,7 @@ internal static class SimulationProgram
             Console.WriteLine($"Transactions: {coverage}");
         if (moves > 0)
             Console.WriteLine($"Moves of shards: {moves}");
+        Console.WriteLine($"Runs with heartbeats: {withHeartbeats}");
         Console.WriteLine($"Sum of traces: {traces:x16}");
         return failed == 0 ? 0 : 1;
 
@@ -124,6 +126,8 @@ internal static class SimulationProgram
                 Interlocked.Increment(ref finished);
                 Interlocked.Add(ref events, result.Simulation.EventCount);
                 Interlocked.Add(ref traces, result.Simulation.TraceHash);
+                if (result.Simulation.Options.ExchangesHeartbeats)
+                    Interlocked.Increment(ref withHeartbeats);
                 coverage.Add(result.Simulation);
                 Interlocked.Add(ref moves, result.Simulation.Cells?.Invariants.MoveCount ?? 0);
                 if (!result.IsOk && Interlocked.Increment(ref failed) <= MaxReports)

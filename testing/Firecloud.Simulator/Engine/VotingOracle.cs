@@ -13,14 +13,16 @@ internal sealed class VotingOracle(SimNode node)
     private readonly ulong _storeId = node.Store.Identity.Id;
     private readonly ulong _batchAtStart = node.Store.SyncedBatch;
     private readonly HashSet<int> _responders = [node.Id];
-    private bool _hasProofOfOldCopy;
+    private bool _knowsLaterBatch;
+    private bool _knowsLaterIncarnation;
 
     public void OnResponse(HeartbeatResponse response)
     {
         if (response.RequesterStoreId != _storeId)
             return;
         _responders.Add(SimGroup.NodeAt(node.Configuration, response.From));
-        _hasProofOfOldCopy |= response.NewestBatch > _batchAtStart || response.Incarnation > node.Store.CrashVector[node.Slot];
+        _knowsLaterBatch |= response.NewestBatch > _batchAtStart;
+        _knowsLaterIncarnation |= response.Incarnation > node.Store.CrashVector[node.Slot];
     }
 
     /// <summary>
@@ -29,7 +31,9 @@ internal sealed class VotingOracle(SimNode node)
     /// </summary>
     public bool IsUndetectableOldCopy(MembershipViewChanged view)
     {
-        if (view.State != NodeState.Voting || view.StoreId != _storeId || !node.HasOldCopy || _hasProofOfOldCopy)
+        // A later incarnation proves nothing about a copy that was empty and has recovered since.
+        var hasProof = _knowsLaterBatch || (_knowsLaterIncarnation && !node.HasCompleteState);
+        if (view.State != NodeState.Voting || view.StoreId != _storeId || !node.HasOldCopy || hasProof)
             return false;
         var responders = node.Group.GetSlots(node.Configuration, member => _responders.Contains(member.Id));
         return node.Configuration.Votes.IsQuorum(responders);
