@@ -247,7 +247,11 @@ internal sealed record Reply
     public Record[]? Records
     {
         get => _optional.Records;
-        init => _optional = value == Records ? _optional : _optional with { Records = value };
+        init
+        {
+            if (value != Records)
+                _optional = _optional with { Records = value };
+        }
     }
 
     /// <summary>Gets the data type of <see cref="Value"/>.</summary>
@@ -275,7 +279,11 @@ internal sealed record Reply
     public long ClockUncertaintyMs
     {
         get => _optional.ClockUncertaintyMs;
-        init => _optional = value == ClockUncertaintyMs ? _optional : _optional with { ClockUncertaintyMs = value };
+        init
+        {
+            if (value != ClockUncertaintyMs)
+                _optional = _optional with { ClockUncertaintyMs = value };
+        }
     }
 
     /// <summary>
@@ -285,7 +293,11 @@ internal sealed record Reply
     public long ExpiresAt
     {
         get => _optional.ExpiresAt;
-        init => _optional = value == ExpiresAt ? _optional : _optional with { ExpiresAt = value };
+        init
+        {
+            if (value != ExpiresAt)
+                _optional = _optional with { ExpiresAt = value };
+        }
     }
 
     /// <inheritdoc cref="OperationResult.HasExpired"/>
@@ -295,7 +307,11 @@ internal sealed record Reply
     public long LeaseMs
     {
         get => _optional.LeaseMs;
-        init => _optional = value == LeaseMs ? _optional : _optional with { LeaseMs = value };
+        init
+        {
+            if (value != LeaseMs)
+                _optional = _optional with { LeaseMs = value };
+        }
     }
 
     /// <summary>
@@ -312,7 +328,11 @@ internal sealed record Reply
     public int DelayMs
     {
         get => _optional.DelayMs;
-        init => _optional = value == DelayMs ? _optional : _optional with { DelayMs = value };
+        init
+        {
+            if (value != DelayMs)
+                _optional = _optional with { DelayMs = value };
+        }
     }
 
     /// <summary>
@@ -333,7 +353,11 @@ internal sealed record Reply
     public int VotesReachable
     {
         get => _optional.VotesReachable;
-        init => _optional = value == VotesReachable ? _optional : _optional with { VotesReachable = value };
+        init
+        {
+            if (value != VotesReachable)
+                _optional = _optional with { VotesReachable = value };
+        }
     }
 
     /// <summary>
@@ -342,7 +366,11 @@ internal sealed record Reply
     public string Reason
     {
         get => _optional.Reason;
-        init => _optional = value == Reason ? _optional : _optional with { Reason = value };
+        init
+        {
+            if (value != Reason)
+                _optional = _optional with { Reason = value };
+        }
     }
 
     /// <summary>Converts this reply into an operation result. The operation must have completed.</summary>

@@ -116,6 +116,22 @@ public sealed class SimulationTests
     }
 
     [Fact]
+    public void Default_search_exchanges_heartbeats_in_at_least_a_quarter_of_its_runs()
+    {
+        var options = Enumerable.Range(0, 2000).Select(seed => Swarms.ForSeed((ulong)seed).ForSeed((ulong)seed)).ToList();
+        Assert.InRange(options.Count(each => each.ExchangesHeartbeats), options.Count / 4, options.Count);
+        Assert.Contains(options, each => each.InterruptsBootstrap);
+    }
+
+    [Fact]
+    public void Simulated_nodes_detect_old_copies_of_their_stores_and_recover()
+    {
+        var results = Enumerable.Range(0, 50).Select(seed => new Simulation((ulong)seed, Swarms.Restarting).Run()).ToList();
+        Assert.All(results, result => Assert.True(result.IsOk, result.IsOk ? "" : result.Report()));
+        Assert.InRange(results.Sum(result => result.Simulation.DetectedOldCopies), 20, int.MaxValue);
+    }
+
+    [Fact]
     public void Simulation_checks_returned_and_omitted_keys_when_a_run_has_range_reads()
     {
         var (returned, omitted, changedMembers) = (0, 0, 0);

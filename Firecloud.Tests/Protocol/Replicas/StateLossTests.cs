@@ -117,6 +117,19 @@ public class StateLossTests
         Assert.StartsWith("The store is a stale copy", _nodes[1].StaleStoreReason, StringComparison.Ordinal);
     }
 
+    [Theory]
+    [InlineData(100ul, false)]
+    [InlineData(1ul, true)]
+    public void Empty_store_is_replaced_before_a_recovery_only_if_a_peer_knows_later_batches_of_it(ulong synced, bool isReplaced)
+    {
+        _nodes[1] = CreateNode(1, CompleteStore(1) with { Id = 77 });
+        ExchangeAllHeartbeats();
+        _synced[1] = synced;
+        _nodes[1] = CreateNode(1, new StoreIdentity(77));
+        ExchangeHeartbeat(1, 0);
+        Assert.Equal((NodeState.Recovering, isReplaced), (_nodes[1].State, _nodes[1].StaleStoreReason is not null));
+    }
+
     // Member 3 has just restarted, so it does not know how much member 1 had written. Member 3 therefore cannot detect that the
     // store of member 1 is stale.
     [Fact]
