@@ -105,7 +105,11 @@ internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider
                 _ = EndIntervalLaterAsync(time);
             _hasRefusals = true;
             if (source is not null && !_sources.Contains(source))
-                _sources.Add(source = _sources.Count < MaxAddresses ? source : IPAddress.None);
+            {
+                if (_sources.Count >= MaxAddresses)
+                    source = IPAddress.None;
+                _sources.Add(source);
+            }
             var limit = source is null ? MaxRefusalsPerPrincipal : MaxRefusalsPerAddress;
             // Pass a constant time so that the rate limiter never resets itself. Only EndInterval may reset it, because that
             // method also logs the number of suppressed entries.

@@ -71,13 +71,18 @@ internal sealed class BalancerRunner(ControlSettings settings, NodeQueries queri
         }
     }
 
-    private ClusterMap Merge(ClusterMap map) => _map = _map?.IsOfSameCluster(map) == true ? _map.Merge(map) : map;
+    private ClusterMap Merge(ClusterMap map)
+    {
+        _map = _map?.IsOfSameCluster(map) == true ? _map.Merge(map) : map;
+        return _map;
+    }
 
     private void Report(string? decision)
     {
         if (decision == _decision)
             return;
-        report(_decision = decision);
+        _decision = decision;
+        report(decision);
         log.Info("F264 {Decision}", decision ?? "The balancer has nothing left to do.");
     }
 }

@@ -263,10 +263,12 @@ internal sealed class ControlPlane
             .Select(member => $"{member}")
             .ToHashSet(StringComparer.Ordinal);
         var isSingletonMissing = status.BalancerNode == $"{_settings.Address}" && _singleton.IsCompleted;
-        return _status = status with
+        var published = status with
         {
             BalancerNode = isSingletonMissing ? null : status.BalancerNode,
             Nodes = [.. status.Nodes.Select(node => node with { Spare = node.Spare && !members.Contains(node.Address) })],
         };
+        _status = published;
+        return published;
     }
 }

@@ -36,7 +36,8 @@ internal sealed class MemberControlPlane(ActorSystem system)
             if (_running is not null || !node.Settings.Control.IsEnabled || system.WhenTerminated.IsCompleted)
                 return;
             var queries = new NodeQueries(system, system.Name);
-            var plane = _running = new ControlPlane(system, node.Settings, queries, GetMap, onSystemCreated: onSystemCreated);
+            var plane = new ControlPlane(system, node.Settings, queries, GetMap, onSystemCreated: onSystemCreated);
+            _running = plane;
             node.GetControlPlaneStatus = () => plane.Status;
             _ = system.WhenTerminated.ContinueWith(_ => plane.StopAsync(notifiesPeers: false), TaskScheduler.Default);
             CoordinatedShutdown

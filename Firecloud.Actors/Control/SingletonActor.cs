@@ -1,3 +1,4 @@
+// This actor receives no messages. The cluster singleton manager controls its work by starting and stopping it.
 using Akka.Actor;
 
 namespace Firecloud.Actors.Control;

@@ -20,13 +20,20 @@
 //   both      AnnouncementBatch                coordinators          The shards that the sender owns. Also sent to clients.
 //   both      HandOverBatch                    coordinators          Claims and releases of shards.
 //   receives  PauseForEpoch, StopServing       MasterActor, node     Complete the writes before an epoch or the node ends.
+//   sends     PausedForEpoch                   MasterActor           The writes have completed.
 //   both      ActivityReport                   coordinators          The active users, for the pacing of large requests.
 //   receives  CacheSpace, CachesFull           replicas              The sender is short of space for caches.
 //   both      RecentUse                        coordinators          The cache entries that clients have used.
-//   receives  MembershipViewChanged            MembershipActor       The members that are reachable and can vote.
+//   receives  MembershipViewChanged            MembershipActor       The members that are reachable and can vote; the limits.
 //   receives  PeerUnreachable, PeerStalled     the transport         The peer's next writes may have been given up.
+//   receives  PeerReachable, PeerSuspected     the transport         The state of the links to other cells.
+//   both      ConfigurationRequest and -Reply  other cells           Heartbeats, whose responses carry the cluster map.
+//   receives  CollectorBacklogChanged          PageCollectorActor    Whether the writers of pages must be throttled.
 //   receives  ConfigurationInstalled           NodeActor             The members and their votes.
 //   sends     ShardsOwned                      NodeActor             The source of a node event.
+//   sends     OtherCellsChanged                NodeActor             The newest cluster map and the responsive members.
+//   sends     EvictorSpaceChanged              NodeActor             The free cache space, if this node must evict.
+//   receives  Tick, Recheck, Flush             itself                Timeouts; output that was held back; queued output.
 //
 // Messages between nodes travel over UDP as a Frame. OtherCells exchanges the messages with other cells. The Coordinator state
 // machine makes the decisions and queues its output, which OnFlush sends.
@@ -35,6 +42,7 @@ using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -73,12 +81,16 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly RequestAuthorizer _authorizer;
     private readonly CoordinatorTelemetry _telemetry;
     private readonly FrameFastPath _fastPath = FrameFastPath.For(Context.System);
+    private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
     private readonly ReplyQueue _replies;
     private readonly OwnershipTracker _ownership;
     private readonly OtherCells _otherCells;
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
     private MembershipViewChanged? _membershipView;
+    private SizeLimits _sizeLimits;
+    private long? _evictorFreeBytes;
+    private bool _isPageCollectorBehind;
     private long _lastActivityMs;
     private long _lastAnnounceMs;
     private bool _isFlushScheduled;
@@ -87,6 +99,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     public CoordinatorActor(NodeContext node)
     {
         _node = node;
+        _sizeLimits = node.Settings.Limits;
         _authorizer = new RequestAuthorizer(Context.System, node.Settings.Security.Audit);
         _telemetry = new CoordinatorTelemetry(node.Counters);
         _startupRequests = new StartupRequestBuffer(NowMs);
@@ -115,7 +128,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             node.TestHooks?.Rules,
             gatewayId: RandomId.Next()
         );
-        _otherCells = new OtherCells(Context.System, Self, _coordinator.Gateway, node);
+        _otherCells = new OtherCells(Context.System, Self, Context.Parent, _coordinator.Gateway, node);
         node.Counters.Transactions = _coordinator.TransactionCounters;
     }
 
@@ -133,7 +146,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     protected override void OnReceive(object message)
     {
         UpdateClocks(message);
-        _coordinator.SetMaxValueBytes(_node.Limits.MaxValueBytes);
+        _coordinator.SetMaxValueBytes(_sizeLimits.MaxValueBytes);
         switch (message)
         {
             case PendingRequest pending:
@@ -155,9 +168,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case RequestReport report:
                 _telemetry.OnRequestReport(report);
                 break;
-            case MembershipViewChanged view when view.Epoch != _node.Configuration.Epoch:
-                return;
             case MembershipViewChanged view:
+                _sizeLimits = view.Limits;
+                if (view.Epoch != _node.Configuration.Epoch)
+                    return;
                 OnMembershipViewChanged(view);
                 break;
             case PeerUnreachable unreachable:
@@ -171,7 +185,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 OnConfigurationInstalled(installed);
                 break;
             case PauseForEpoch pause:
-                _coordinator.PauseForEpoch(pause.Epoch, pause.OnPaused);
+                _coordinator.PauseForEpoch(pause.Epoch);
+                break;
+            case CollectorBacklogChanged backlog:
+                _isPageCollectorBehind = backlog.IsBehind;
                 break;
             case StopServing:
                 Sender.Tell(TryStopServing(), Self);
@@ -236,7 +253,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnClientRequest(PendingRequest pending)
     {
         _telemetry.OnClientRequest(pending);
-        if (RequestValidation.ValidateLocal(pending, _node.Limits) is { } error)
+        if (RequestValidation.ValidateLocal(pending, _sizeLimits) is { } error)
         {
             pending.Complete(OperationResult.Refused(RefusalCode.BadRequest, error));
             return;
@@ -281,7 +298,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     // Step 3: the owner receives requests from another member or from a .NET client.
     private void OnRequestBatch(RequestBatch received, IActorRef gateway, Caller caller)
     {
-        if (_authorizer.Authorize(_node, received, caller) is not { } batch)
+        if (_authorizer.Authorize(_node, received, caller, _sizeLimits) is not { } batch)
             return;
         if (_node.TestHooks is { } hooks && !caller.IsMember)
         {
@@ -371,7 +388,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             else if (message.To == Destination.Gateway)
                 _replies.Send(message.Gateway.GetAddress<IActorRef>(), (ReplyBatch)message.Body);
             else
-                ((Action)message.Body)();
+                _node.Peers[_node.Self].Master.Tell(message.Body, Self);
         }
         _otherCells.Flush(NowMs);
         ScheduleRecheck();
@@ -382,11 +399,12 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         var caches = _coordinator.Caches;
         var isEvictor = _membershipView is { } view && _caches.IsEvictor(_node, view, caches, NowMs);
-        _node.CellSpace = new CellSpace(
-            _coordinator.GrowthBudgetBytes,
-            isEvictor ? caches.FreeBytes : null,
-            caches.RefusesWrites
-        );
+        long? evictorFreeBytes = isEvictor ? caches.FreeBytes : null;
+        _node.CellSpace = new CellSpace(_coordinator.GrowthBudgetBytes, evictorFreeBytes, caches.RefusesWrites);
+        if (evictorFreeBytes == _evictorFreeBytes)
+            return;
+        _evictorFreeBytes = evictorFreeBytes;
+        Context.Parent.Tell(new EvictorSpaceChanged(evictorFreeBytes), Self);
     }
 
     // The Flush message is queued behind all messages that are already in the mailbox, so output is batched under load.
@@ -489,13 +507,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnTick()
     {
         var now = NowMs;
-        var peers = PeerDirectory.For(Context.System);
-        _coordinator.OnLinkDelays(_node.GetLinkDelays(), now);
-        var hasBacklog = _coordinator.HasBacklog || _coordinator.IsUplinkFull;
-        peers.IsOverloaded = _overload.Update(HasQuorum && hasBacklog, now);
-        _coordinator.Gateway.TimeoutMultiplier = peers.TimeoutMultiplier;
-        _coordinator.IsPageCollectorBehind = _node.IsPageCollectorBehind;
-        _coordinator.OnTick(now);
+        var hadBacklog = _coordinator.HasBacklog; // The tick starts waiting requests, which can empty the backlog.
+        TickCoordinator(now, _node.GetLinkDelays());
+        _peers.IsOverloaded = _overload.Update(HasQuorum && (hadBacklog || _coordinator.IsUplinkFull), now);
         _otherCells.Links.OnTick(now);
         _authorizer.WriteAudit?.OnTick(now);
         ReleaseStartupRequests();
@@ -517,6 +531,17 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         AnnounceOwnedShards();
     }
 
+    private void TickCoordinator(long nowMs, LinkDelays links) =>
+        _coordinator.OnTick(
+            new CoordinatorTick
+            {
+                NowMs = nowMs,
+                Links = links,
+                TimeoutMultiplier = _peers.TimeoutMultiplier,
+                IsPageCollectorBehind = _isPageCollectorBehind,
+            }
+        );
+
     private void AnnounceOwnedShards()
     {
         if (_coordinator.TakeAnnouncements() is { } announcements)
@@ -527,9 +552,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         if (_coordinator.TryStop() is not { } announcements)
             return false;
-        var peers = PeerDirectory.For(Context.System);
         var gateways = _coordinator.GetAllGateways();
-        Announce(announcements, gateways.Where(gateway => peers.IsReachable(gateway.GetAddress<IActorRef>().Path.Address)));
+        Announce(announcements, gateways.Where(gateway => _peers.IsReachable(gateway.GetAddress<IActorRef>().Path.Address)));
         return true;
     }
 
@@ -568,7 +592,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _lastActivityMs = NowMs;
         if (_ticker.IsBusy)
             return;
-        _coordinator.OnTick(_lastActivityMs);
+        TickCoordinator(_lastActivityMs, _node.GetLinkDelays());
         _ticker.IsBusy = true;
     }
 
@@ -582,7 +606,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _coordinator.RemoteRequestEnded += audit.OnRequestEnded;
         Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
         Context.System.EventStream.Subscribe(Self, typeof(PeerStalled));
-        _coordinator.OnTick(NowMs);
+        TickCoordinator(NowMs, LinkDelays.None); // The peers cannot be resolved until the supervisor has started.
         _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
         _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = true };
     }

@@ -61,7 +61,8 @@ internal sealed class OperationMeter(NodeCounters counters)
 
     private void Record(CompletedRequest request)
     {
-        var statistics = _statisticsByKind[(int)request.Kind] ??= new OperationStatistics($"{request.Kind}");
+        ref var statistics = ref _statisticsByKind[(int)request.Kind];
+        statistics ??= new OperationStatistics($"{request.Kind}");
         statistics.Window.RecordValue(Math.Clamp(request.LatencyMicros, 1, CompletedRequest.MaxLatencyMicros));
         statistics.ResultCounts[(int)request.Result]++;
         counters.ClientRequests++;

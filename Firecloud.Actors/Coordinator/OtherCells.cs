@@ -23,7 +23,7 @@ internal sealed class OtherCells
     // The codec for frames between cells. It checks neither the cluster ID nor the member count, because both differ by cell.
     private readonly Codec _codec;
 
-    public OtherCells(ActorSystem system, IActorRef self, Gateway gateway, NodeContext node)
+    public OtherCells(ActorSystem system, IActorRef self, IActorRef supervisor, Gateway gateway, NodeContext node)
     {
         _system = system;
         _self = self;
@@ -32,7 +32,9 @@ internal sealed class OtherCells
         Links = new CellLinks(gateway, node.Settings.FrameSize, member => _nodes.IsLinkUp(member.Host, member.Port));
         Links.Changed = () =>
         {
-            node.OtherCells = Links.CreateView();
+            var cells = Links.CreateView();
+            supervisor.Tell(new OtherCellsChanged(cells), self);
+            node.OtherCells = cells;
             PeerDirectory.For(system).OtherCellMembers = Links.Addresses.ToHashSet();
         };
     }

@@ -4,6 +4,7 @@ using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Coordinator;
@@ -31,11 +32,11 @@ internal sealed class RequestAuthorizer(ActorSystem system, AuditKind auditKind)
         Caller.Identify(node, _system, sender, frame) is { IsMember: true };
 
     /// <summary>Returns the batch with its invalid and forbidden requests marked, or null if it must be dropped.</summary>
-    public RequestBatch? Authorize(NodeContext node, RequestBatch batch, Caller caller)
+    public RequestBatch? Authorize(NodeContext node, RequestBatch batch, Caller caller, SizeLimits limits)
     {
         if (!caller.IsMember && WriteAudit?.MustDiscard(batch) == true)
             return null;
-        batch = RequestValidation.MarkInvalid(batch, caller, node.Limits);
+        batch = RequestValidation.MarkInvalid(batch, caller, limits);
         for (var i = 0; i < batch.Requests.Count; i++)
         {
             if (batch.Requests[i] is { IsDenied: true } denied && !IsInWriteAudit(denied))

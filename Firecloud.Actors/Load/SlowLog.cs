@@ -42,7 +42,10 @@ internal sealed class SlowLog(TimeProvider time)
         lock (_lock)
         {
             if (!_byUser.TryGetValue(entry.User, out var entries))
-                _byUser[entry.User] = entries = [];
+            {
+                entries = [];
+                _byUser[entry.User] = entries;
+            }
             if (entries.Count == MaxEntriesPerUser)
                 entries.Dequeue();
             entries.Enqueue(entry);

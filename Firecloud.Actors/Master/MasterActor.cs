@@ -15,22 +15,26 @@
 //   MembershipViewChanged       NodeActor                       nothing
 //   ConfigurationInstalled      NodeActor                       the next messages of a change in progress
 //   ConfigurationUpdate         NodeActor                       nothing, but a discarded member's epoch starts a change
+//   OtherCellsChanged           NodeActor                       MapUpdate, on a later tick
+//   RedisAddressesChanged       NodeActor                       ConfigurationReply to the coordinators of other cells
+//   TransportStatisticsReceived itself                          the response to a StatusRequest
+//   Tick                        its timer                       the next messages of a change in progress
 //
 // MembershipChangeRunner carries out membership changes and shard moves with these messages:
 //
 //   Sends                To                              Receives
 //   PendingRequest       the local coordinator           OperationCompleted, with the result of a quorum read or write
-//   PauseForEpoch        the local coordinator           a callback, when the writes in flight have completed
+//   PauseForEpoch        the local coordinator           PausedForEpoch, when the writes in flight have completed
 //   ConfigurationUpdate  every member                    ConfigurationInstalled, from this node only
 //   RangePageRequest     the replicas                    RangePage with the records to copy
 //   Ingest               the replicas of another cell    IngestAck
 //   MapUpdate            master actors of other cells    MapUpdate
-//   ConfigurationReply   coordinators of other cells     nothing
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
@@ -69,7 +73,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         Context.System.Name,
         $"user/{ActorNames.Node}/{ActorNames.Coordinator}"
     );
-    private IReadOnlyList<string> _announcedAddresses = [];
+    private IReadOnlyList<string> _redisAddresses = [];
+    private CellView? _otherCells;
+    private SizeLimits _sizeLimits;
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
     private MembershipViewChanged? _membershipView;
@@ -77,6 +83,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     public MasterActor(NodeContext node)
     {
         _node = node;
+        _sizeLimits = node.Settings.Limits;
         _audit = new AdminAudit(node.Settings.Security.Audit, Logging.GetLogger(Context.System, "admin"), Context.System.Time());
         _authorizer = new AdminAuthorizer(Context.System, Self, _audit);
         _changes = new MembershipChangeRunner(node, Self, Context.System);
@@ -119,6 +126,17 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             case ConfigurationUpdate update:
                 _changes.OnConfigurationReceived(update.Record.Configuration);
                 break;
+            case PausedForEpoch paused:
+                _changes.OnPausedForEpoch(paused.Epoch);
+                break;
+            case OtherCellsChanged changed:
+                _changes.OnOtherCellsChanged(_otherCells, changed.Cells);
+                _otherCells = changed.Cells;
+                break;
+            case RedisAddressesChanged changed:
+                _redisAddresses = changed.Addresses;
+                AnnouncePrimary();
+                break;
             case Tick:
                 OnTick();
                 break;
@@ -126,7 +144,6 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 Unhandled(message);
                 break;
         }
-        AnnouncePrimary();
         _ticker.IsBusy = _changes.IsBusy;
     }
 
@@ -178,12 +195,10 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     // addresses are pushed because polling traffic would grow with the number of cells.
     private void AnnouncePrimary()
     {
-        if (_node.Service.ClusterAddresses.SequenceEqual(_announcedAddresses))
+        if (_redisAddresses.Count == 0)
             return;
-        _announcedAddresses = _node.Service.ClusterAddresses;
-        if (_announcedAddresses.Count == 0)
-            return;
-        foreach (var member in _node.OtherCells.Placement.OtherCells.SelectMany(cell => cell.Members))
+        var placement = _otherCells?.Placement ?? _node.Configuration.Placement;
+        foreach (var member in placement.OtherCells.SelectMany(cell => cell.Members))
         {
             var coordinator = _coordinators.Get(member.Host, member.Port);
             coordinator.Tell(_node.Encode(DescribeConfiguration(coordinator)), Self);
@@ -197,11 +212,11 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         var version = UdpTransport.FindPeer(Context.System, recipient.Path.Address)?.Version ?? 0;
         // Send members this node's configured limits, and send clients the cell-wide minimum. If members exchanged the minimum, a
         // limit could never be raised.
-        var limits = _node.IsMemberAddress(recipient.Path.Address) ? _node.Settings.Limits : _node.Limits;
+        var limits = _node.IsMemberAddress(recipient.Path.Address) ? _node.Settings.Limits : _sizeLimits;
         return new ConfigurationReply(_node.Self, _node.Configuration, limits.ForVersion(version), isReady)
         {
             ClusterId = _node.ClusterId,
-            RedisClusterAddresses = _node.Service.ClusterAddresses,
+            RedisClusterAddresses = _redisAddresses,
         };
     }
 
@@ -258,6 +273,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     private void OnMembershipViewChanged(MembershipViewChanged view)
     {
+        _sizeLimits = view.Limits;
         if (view.Epoch != _node.Configuration.Epoch)
             return; // The members of another configuration epoch may differ.
         _membershipView = view;

@@ -33,7 +33,9 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     private readonly RemoteActors _replicas = new(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Replica}");
     private NodeContext _node = node;
     private MemberSet _healthyMembers;
-    private CellView? _cells;
+
+    // The new epoch that waits for the coordinator's pause, and the context whose members must receive it.
+    private (NodeContext Sender, ConfigurationRecord Chosen)? _awaitingPause;
 
     // Prefer the configuration that was just committed, because the local replica may not have installed it yet.
     private ConfigurationRecord LatestRecord => _reconfigurator.LatestRecord;
@@ -83,15 +85,27 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     {
         _healthyMembers = healthyMembers;
         _reconfigurator.OnTick(NowMs, healthyMembers);
-        var cells = _node.OtherCells;
-        foreach (var (cell, members) in cells.Responsive)
+        SendPending();
+    }
+
+    /// <summary>Notifies the exchange of cluster maps of the cells whose responsive members have changed.</summary>
+    public void OnOtherCellsChanged(CellView? previous, CellView current)
+    {
+        foreach (var (cell, members) in current.Responsive)
         {
-            // Compare by reference, because members that restarted between two ticks produce a new list with equal content.
-            if (_cells?.Responsive.GetValueOrDefault(cell) is { } previous && !ReferenceEquals(previous, members))
+            // Successive views share a list until it changes.
+            if (previous?.Responsive.GetValueOrDefault(cell) is { } earlier && !ReferenceEquals(earlier, members))
                 Maps.OnReachabilityChanged(cell);
         }
-        _cells = cells;
-        SendPending();
+    }
+
+    /// <summary>Distributes the new epoch for which the coordinators have paused.</summary>
+    public void OnPausedForEpoch(uint epoch)
+    {
+        if (_awaitingPause is not var (sender, chosen) || chosen.Configuration.Epoch != epoch)
+            return;
+        _awaitingPause = null;
+        Send(sender, chosen);
     }
 
     /// <summary>Passes the result of a read or write to the reconfiguration state machine.</summary>
@@ -251,14 +265,13 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     // detects the new configuration through heartbeats.
     private void Broadcast(ConfigurationRecord chosen)
     {
-        var current = _node;
-        if (chosen.Configuration.Epoch == current.Configuration.Epoch)
+        if (chosen.Configuration.Epoch == _node.Configuration.Epoch)
         {
-            Send(current, chosen);
+            Send(_node, chosen);
             return;
         }
-        var pause = new PauseForEpoch(chosen.Configuration.Epoch, () => Send(current, chosen));
-        current.Peers[current.Self].Coordinator.Tell(pause, ActorRefs.NoSender);
+        _awaitingPause = (_node, chosen);
+        _node.Peers[_node.Self].Coordinator.Tell(new PauseForEpoch(chosen.Configuration.Epoch), ActorRefs.NoSender);
     }
 
     private static void Send(NodeContext sender, ConfigurationRecord chosen)

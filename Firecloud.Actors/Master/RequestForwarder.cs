@@ -53,8 +53,13 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
             return;
         }
         if (!_statuses.TryGetValue(member, out var status) || status.Response.IsCompleted)
-            _statuses[member] = status = (AskAsync(ActorNames.Clients, Timeout), []);
-        if ((status.Waiters[client] = status.Waiters.GetValueOrDefault(client) + 1) <= MaxWaitersPerClient)
+        {
+            status = (AskAsync(ActorNames.Clients, Timeout), []);
+            _statuses[member] = status;
+        }
+        var waiters = status.Waiters.GetValueOrDefault(client) + 1;
+        status.Waiters[client] = waiters;
+        if (waiters <= MaxWaitersPerClient)
             _ = ReplyAsync(status.Response, requester, caller.Principal.Level == AccessLevel.Admin ? full => full : Restrict);
 
         // Re-encode the request instead of forwarding its bytes, so that a client cannot send arbitrary data to the member.

@@ -1,3 +1,11 @@
+// The client router receives only frames, and forwards them without decoding them. It drops all other kinds.
+//
+//   Receives                       From                      Sends
+//   RequestBatch, RequestReport    a client or another cell  the frame to CoordinatorActor
+//   ConfigurationRequest           a client or another cell  the frame to MasterActor
+//   StatusRequest, ForwardRequest  a client or a member      the frame to MasterActor
+//   RangeRequest                   a client                  the frame to RangeActor
+//   WatchRequest                   a client                  the frame to WatchActor
 using Akka.Actor;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;

@@ -73,18 +73,18 @@ public sealed class FirecloudNode : IExtension, IStore
             TestHooks = hooks,
             Reloader = Reloader,
         };
-        Reloader.Register(
-            (_, config) => PrepareClusterId(NodeSettings.From(config).DeclaredClusterId, isAssigned: tryRelease is not null)
-        );
         var context = _context;
         var reopenStore = (Func<IOpenStore>)(() => OpenStore(settings, boot));
         _control = new MemberControlPlane(system);
         _control.OnConfigurationInstalled(context);
-        var onContextChanged = (Action<NodeContext>)(next => _control.OnConfigurationInstalled(_context = next));
+        var onContextChanged = (Action<NodeContext>)OnContextChanged;
         var coordinatorCreated = new TaskCompletionSource<IActorRef>(TaskCreationOptions.RunContinuationsAsynchronously);
         _supervisor = system.ActorOf(
             Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged, coordinatorCreated, tryRelease)),
             ActorNames.Node
+        );
+        Reloader.Register(
+            (_, config) => PrepareClusterId(NodeSettings.From(config).DeclaredClusterId, isAssigned: tryRelease is not null)
         );
         // Wait until the coordinator exists, so that all requests go directly to its mailbox and keep their order. The actor
         // reference remains valid if the coordinator restarts.
@@ -136,11 +136,7 @@ public sealed class FirecloudNode : IExtension, IStore
     internal Member Address => Settings.Address;
 
     /// <inheritdoc cref="NodeContext.Limits"/>
-    internal SizeLimits Limits
-    {
-        get => _context.Limits;
-        set => _context.Limits = value;
-    }
+    internal SizeLimits Limits => _context.Limits;
 
     /// <inheritdoc cref="NodeContext.Space"/>
     internal SpaceReport Space => _context.Space;
@@ -218,7 +214,13 @@ public sealed class FirecloudNode : IExtension, IStore
             return () => { };
         return ClusterIdSetting.Validate(declared, Configuration.Placement, _context.ClusterId) is { } error
             ? throw new ConfigurationException(error)
-            : () => _context.DeclaredClusterId = declared;
+            : () => _supervisor.Tell(new ClusterIdDeclared(declared), ActorRefs.NoSender);
+    }
+
+    private void OnContextChanged(NodeContext next)
+    {
+        _context = next;
+        _control.OnConfigurationInstalled(next);
     }
 
     /// <summary>Starts a node of a test cluster.</summary>

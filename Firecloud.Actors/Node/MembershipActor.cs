@@ -1,5 +1,5 @@
-// The membership actor exchanges heartbeats with the other members. Every member runs one. The MembershipTracker state machine makes the
-// decisions and queues its output, which is sent after each message.
+// The membership actor exchanges heartbeats with the other members. Every member runs one. The MembershipTracker state machine
+// makes the decisions and queues its output, which is sent after each message.
 //
 //   Receives                           From                      Sends
 //   Tick                               its timer                 Heartbeat, and ConfigurationRequest to a member's MasterActor
@@ -12,6 +12,8 @@
 //   PeerReachable, PeerUnreachable     the transport             Heartbeat
 //   PeerSuspected                      the transport
 //   ConfigurationInstalled             NodeActor                 Heartbeat
+//   OtherCellsChanged                  the coordinator (*)
+//   ClusterIdDeclared                  the node (*)
 //   StoreOpened, StoreFailed           the replica (*)
 //   ClusterIdentitySynced              the replica (*)
 //   RecoveryProgress                   the replica (*)
@@ -20,7 +22,7 @@
 //   AdminRequest (bootstrap)           MasterActor (*)           AdminReply
 //
 // NodeActor forwards the messages marked (*). Whenever a message changes the view, the actor sends MembershipViewChanged to the
-// replica, the coordinator and NodeActor.
+// replica, the coordinator and NodeActor. It also sends RedisAddressesChanged to NodeActor.
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
@@ -50,6 +52,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private NodeContext _node;
     private MembershipViewChanged? _lastView; // Null until the first view of the current epoch.
     private IReadOnlyList<RedisListeners> _redisListeners = [.. Enumerable.Repeat(RedisListeners.None, Votes.MaxMembers)];
+    private IReadOnlyList<string> _redisAddresses = [];
 
     public MembershipActor(NodeContext node, StoreOpened store)
     {
@@ -67,7 +70,10 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             node.Settings.Health,
             newClusterId
         );
-        _membership = new MembershipTracker(settings, node.Record, store, GetLinksUp(), node.Clock);
+        _membership = new MembershipTracker(settings, node.Record, store, GetLinksUp(), node.Clock)
+        {
+            DeclaredClusterId = node.Settings.DeclaredClusterId,
+        };
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -85,8 +91,6 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     protected override void OnReceive(object message)
     {
         _membership.SetTime(new ClockReading(_node.Time.MonotonicMs(), _node.Time.UnixMs(), _node.Time.MonotonicMs()));
-        _membership.DeclaredClusterId = _node.DeclaredClusterId;
-        _membership.HasMapOfOtherCell = _node.OtherCells.HasMapOfOtherCell;
         switch (message)
         {
             case Tick:
@@ -97,6 +101,12 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 break;
             case ConfigurationInstalled installed:
                 OnConfigurationInstalled(installed);
+                break;
+            case OtherCellsChanged changed:
+                _membership.HasMapOfOtherCell = changed.Cells.HasMapOfOtherCell;
+                break;
+            case ClusterIdDeclared declared:
+                _membership.DeclaredClusterId = declared.ClusterId;
                 break;
             case RecoveryProgress progress:
                 _membership.OnRecoveryProgress(progress.Progress);
@@ -267,6 +277,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             case RedisListenersChanged listeners:
                 _redisListeners = listeners.ByMember;
                 PublishServiceView();
+                PublishRedisAddresses();
                 break;
             case HealthChanged health:
                 LogHealth(health.Problem);
@@ -288,6 +299,16 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         localPeer.Replica.Tell(view, Self);
         localPeer.Coordinator.Tell(view, Self);
         Context.Parent.Tell(view, Self);
+        PublishRedisAddresses(); // This follows the view, because the master actor announces its readiness with the addresses.
+    }
+
+    private void PublishRedisAddresses()
+    {
+        var addresses = _node.Service.ClusterAddresses;
+        if (addresses.SequenceEqual(_redisAddresses))
+            return;
+        _redisAddresses = addresses;
+        Context.Parent.Tell(new RedisAddressesChanged(addresses), Self);
     }
 
     private void PublishServiceView()

@@ -1,5 +1,26 @@
 // The child actors have fixed names and live as long as the actor system. Peers address the children by name, so a child would
 // miss messages if it were stopped and recreated (see docs/concepts/architecture.md).
+//
+//   Receives                       From              Sends
+//   MembershipViewChanged          MembershipActor   the same to the other actors that use the view
+//   RedisAddressesChanged          MembershipActor   the same to master
+//   ConfigurationUpdate            MembershipActor   the same to replica and master
+//   ConfigurationInstalled         ReplicaActor      the same to the other actors that use the configuration
+//   LocalMemberRemoved             ReplicaActor      nothing; the node shuts down
+//   StoreOpened                    ReplicaActor      the current state to the restarted replica, and the same to membership
+//   StoreFailed, RecoveryProgress  ReplicaActor      the same to membership
+//   ClusterIdentitySynced          ReplicaActor      the same to membership
+//   DiskSpaceChanged               ReplicaActor      the same to membership
+//   StoreSpaceChanged              ReplicaActor      the same to page collector and evictor
+//   EvictorSpaceChanged            CoordinatorActor  the same to evictor
+//   OtherCellsChanged              CoordinatorActor  the same to replica, membership, master and ranges
+//   ShardsOwned                    CoordinatorActor  the same to events
+//   AdminRequest                   MasterActor       the same to replica (forced recovery) or membership
+//   StatusRequest, IssuedCommand   the node          the same to master
+//   AnnounceShutdown               the node          the same to membership
+//   RedisListeners                 the node          the same to membership
+//   ClusterIdDeclared              the node          the same to membership
+//   Subscribe                      the node          the same to events
 using Akka.Actor;
 using Akka.Dispatch;
 using Akka.Event;
@@ -38,6 +59,8 @@ internal sealed class NodeActor : UntypedActor
     private IActorRef _slotCleaner = ActorRefs.Nobody;
     private IActorRef _pageCollector = ActorRefs.Nobody;
     private IActorRef _events = ActorRefs.Nobody;
+    private IActorRef _evictor = ActorRefs.Nobody;
+    private OtherCellsChanged? _otherCells;
     private bool _isLeaving;
     private IActorRef _membership = ActorRefs.Nobody;
 
@@ -119,7 +142,7 @@ internal sealed class NodeActor : UntypedActor
             ActorNames.PageCollector
         );
         if (!_node.Settings.Storage.Caches.IsEmpty)
-            Context.ActorOf(Props.Create(() => new EvictorActor(_node, replica, coordinator)), ActorNames.Evictor);
+            _evictor = Context.ActorOf(Props.Create(() => new EvictorActor(_node, replica, coordinator)), ActorNames.Evictor);
         _watch = Context.ActorOf(
             Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             "watch"
@@ -194,7 +217,7 @@ internal sealed class NodeActor : UntypedActor
             case ShardsOwned or NodeEventsActor.Subscribe:
                 _events.Forward(message);
                 break;
-            case StatusRequest:
+            case StatusRequest or RedisAddressesChanged:
                 _master.Forward(message);
                 break;
             case ConfigurationUpdate:
@@ -207,18 +230,26 @@ internal sealed class NodeActor : UntypedActor
             case LocalMemberRemoved removed:
                 Leave(removed.Record);
                 break;
-            case StoreOpened when _node.Record.IsNewerThan(new ConfigurationRecord(_node.Settings.Configuration)):
-                // A recreated store is empty, so the replica must be sent the current cluster configuration.
-                _node.Peers[_node.Self].Replica.Tell(new ConfigurationUpdate(_node.Record), Self);
-                _membership.Forward(message);
+            case OtherCellsChanged changed:
+                OnOtherCellsChanged(changed);
                 break;
-            case RecoveryProgress or StoreOpened or ClusterIdentitySynced or StoreFailed or DiskSpaceChanged:
+            case StoreSpaceChanged:
+                _pageCollector.Forward(message);
+                _evictor.Forward(message);
+                break;
+            case EvictorSpaceChanged:
+                _evictor.Forward(message);
+                break;
+            case StoreOpened opened:
+                OnReplicaRestarted(opened);
+                break;
+            case RecoveryProgress or ClusterIdentitySynced or StoreFailed or DiskSpaceChanged:
                 _membership.Forward(message);
                 break;
             case AdminRequest { Command: AdminCommand.ForceRecovery }:
                 _node.Peers[_node.Self].Replica.Forward(message);
                 break;
-            case AdminRequest or AnnounceShutdown or RedisListeners:
+            case AdminRequest or AnnounceShutdown or RedisListeners or ClusterIdDeclared:
                 _membership.Forward(message);
                 break;
             case IssuedCommand:
@@ -228,6 +259,30 @@ internal sealed class NodeActor : UntypedActor
                 Unhandled(message);
                 break;
         }
+    }
+
+    // The replica must be notified first. The membership actor may respond with a view that lets the replica vote, and the
+    // replica must know by then whether its cell has been superseded.
+    private void OnOtherCellsChanged(OtherCellsChanged changed)
+    {
+        _otherCells = changed;
+        var local = _node.Peers[_node.Self];
+        local.Replica.Forward(changed);
+        _membership.Forward(changed);
+        _master.Forward(changed);
+        local.Ranges.Forward(changed);
+    }
+
+    // A restarted replica has an empty store and none of its earlier state. It cannot vote until the membership actor has sent a
+    // view for the new store, so that actor is notified last.
+    private void OnReplicaRestarted(StoreOpened opened)
+    {
+        var replica = _node.Peers[_node.Self].Replica;
+        if (_node.Record.IsNewerThan(new ConfigurationRecord(_node.Settings.Configuration)))
+            replica.Tell(new ConfigurationUpdate(_node.Record), Self);
+        if (_otherCells is not null)
+            replica.Tell(_otherCells, Self);
+        _membership.Forward(opened);
     }
 
     private void OnConfigurationInstalled(ConfigurationInstalled installed)

@@ -1,3 +1,10 @@
+// The events actor publishes node events on the event stream. NodeActor forwards all of its messages.
+//
+//   Receives                From              Sends
+//   Subscribe               the node          the current state as events, to the subscriber
+//   ConfigurationInstalled  ReplicaActor      MembershipChanged
+//   MembershipViewChanged   MembershipActor   VotingStateChanged, MemberReachable, MemberUnreachable, QuorumChanged
+//   ShardsOwned             CoordinatorActor  ShardOwnershipChanged
 using Akka.Actor;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
@@ -42,7 +49,8 @@ internal sealed class NodeEventsActor : UntypedActor
                 OnMembershipViewChanged(view);
                 break;
             case ShardsOwned owned:
-                Publish(_ownership = new ShardOwnershipChanged(owned.Shards));
+                _ownership = new ShardOwnershipChanged(owned.Shards);
+                Publish(_ownership);
                 break;
             default:
                 Unhandled(message);

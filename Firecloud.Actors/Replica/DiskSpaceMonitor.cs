@@ -17,13 +17,14 @@ internal sealed class DiskSpaceMonitor(
     IOpenStore store,
     Func<NodeContext> getNode,
     ILoggingAdapter log,
-    Action<DiskSpaceChanged> onChanged
+    IActorRef supervisor
 )
 {
     private const int CheckIntervalMs = 200;
 
     private readonly IReadOnlyList<string> _movedAsideDirectories = getNode().Settings.Storage.GetMovedAsideDirectories();
     private readonly LogLimiter<int> _warnings = new(intervalMs: 60_000);
+    private SpaceReport _space = SpaceReport.None;
     private long _lastCheckMs;
     private long _backgroundErrors;
 
@@ -41,7 +42,7 @@ internal sealed class DiskSpaceMonitor(
         if (store is not MemoryRecordStore)
             return;
         var space = store.Poll();
-        var marginBytes = Node.Space.CacheMarginBytes;
+        var marginBytes = _space.CacheMarginBytes;
         var wasFullForCaches = SpacePolicy.IsFullForCaches(replica.DiskSpace, marginBytes);
         if (space.IsFull != replica.DiskSpace.IsFull || SpacePolicy.IsFullForCaches(space, marginBytes) != wasFullForCaches)
             CheckAndReport();
@@ -61,11 +62,11 @@ internal sealed class DiskSpaceMonitor(
     {
         _lastCheckMs = Node.Time.MonotonicMs();
         var storage = Node.Settings.Storage;
-        var diskSpace = store.Poll(Node.Space.CacheMarginBytes);
+        var diskSpace = store.Poll(_space.CacheMarginBytes);
         var previous = replica.DiskSpace;
         replica.DiskSpace = diskSpace;
         var (sizeBytes, pendingCompactionBytes) = store.GetSize();
-        Node.Space = CreateReport(diskSpace, sizeBytes);
+        Publish(CreateReport(diskSpace, sizeBytes));
         CheckBackgroundErrors();
         var status = new StoreStatus(
             storage.IsOnDisk ? "disk" : "memory",
@@ -76,7 +77,7 @@ internal sealed class DiskSpaceMonitor(
         )
         {
             Exhausted = diskSpace.IsExhausted,
-            CapacityBytes = Node.Space.CapacityBytes,
+            CapacityBytes = _space.CapacityBytes,
             SizeBytes = sizeBytes,
             PendingCompactionBytes = pendingCompactionBytes,
             BackgroundErrors = _backgroundErrors,
@@ -86,7 +87,7 @@ internal sealed class DiskSpaceMonitor(
         if (status.DescribeLowSpace() is { } lowSpace && _warnings.Admit(224, _lastCheckMs) is not null)
             log.Warning("F224 {Problem} {Remedy}", lowSpace, status.DescribeRemedy());
         if (diskSpace.IsFull != previous.IsFull || diskSpace.Budget != previous.Budget)
-            onChanged(new DiskSpaceChanged(diskSpace.IsFull, diskSpace.Budget));
+            supervisor.Tell(new DiskSpaceChanged(diskSpace.IsFull, diskSpace.Budget), ActorRefs.NoSender);
         if (diskSpace.IsFull != previous.IsFull)
             LogFullChanged(status);
         if (diskSpace.IsExhausted && !previous.IsExhausted)
@@ -97,6 +98,23 @@ internal sealed class DiskSpaceMonitor(
                 status.DescribeRemedy()
             );
     }
+
+    // The free space of a disk changes even while the node is idle, so the actors are woken only if they may have work. The
+    // first report is always sent, because it replaces the report of an abandoned store.
+    private void Publish(SpaceReport space)
+    {
+        var previous = _space;
+        _space = space;
+        Node.Space = space;
+        var isFirst = ReferenceEquals(previous, SpaceReport.None);
+        if (isFirst || (space != previous && (HasSpaceToReclaim(space) || HasSpaceToReclaim(previous))))
+            supervisor.Tell(new StoreSpaceChanged(space), ActorRefs.NoSender);
+    }
+
+    private static bool HasSpaceToReclaim(SpaceReport space) =>
+        space.GarbagePages > 0
+        || SpacePolicy.IsShortOfCacheSpace(space)
+        || SpacePolicy.IsFullForCaches(space.Disk, space.CacheMarginBytes);
 
     private SpaceReport CreateReport(DiskSpaceStatus disk, long sizeBytes)
     {
@@ -116,7 +134,7 @@ internal sealed class DiskSpaceMonitor(
     private void CheckAndReport()
     {
         Check();
-        var space = Node.Space;
+        var space = _space;
         var isFull = SpacePolicy.IsFullForCaches(space.Disk, space.CacheMarginBytes);
         if (!isFull && !SpacePolicy.IsShortOfCacheSpace(space))
             return;

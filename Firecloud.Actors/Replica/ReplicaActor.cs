@@ -14,18 +14,30 @@
 //   Receives                        From                               Sends
 //   RangePageRequest                RangeActor, MasterActor, replicas  RangePage
 //   ChangesRequest                  WatchActor                         ChangesResponse
-//   anti-entropy, recovery          other replicas                     requests and responses; see Replica.TryHandle
+//   RangePage                       replicas                           the next RangePageRequest of a recovery or a repair
+//   TreeRequest, VersionsRequest,   other replicas (anti-entropy)      the matching response
+//     RecordsRequest
+//   TreeResponse, VersionsResponse, other replicas (anti-entropy)      the next request
+//     RecordsResponse
+//   IncarnationRequest,             a recovering replica               IncarnationResponse, RegisterIncarnationAck
+//     RegisterIncarnation
+//   IncarnationResponse,            other replicas (recovery)          the next request
+//     RegisterIncarnationAck
 //   AgreementRequest                the local coordinator              AgreementResponse
 //   Ingest                          MasterActor of another cell        IngestAck
 //   SnapshotRequest                 a backup                           SnapshotResponse
-//   StoreQuery                      PageCollectorActor, EvictorActor   the result, through a callback
+//   StoreQuery                      PageCollectorActor, EvictorActor   StoreQueryCompleted
 //   MembershipViewChanged           MembershipActor                    PromisedBallots to the coordinator, once it can vote
+//   OtherCellsChanged               NodeActor                          nothing, but a superseded cell stops voting
 //   StaleStoreDetected              MembershipActor                    StoreOpened to NodeActor, after a restart
 //   ConfigurationUpdate             MasterActor, NodeActor             ConfigurationInstalled or LocalMemberRemoved to NodeActor
 //   AdminRequest (forced recovery)  MasterActor, through NodeActor     AdminReply
-//   Tick                            its timer                          RefreshRequest to an owner, which returns RefreshResponse
+//   Tick                            its timer                          RefreshRequest to an owner
+//   RefreshResponse                 coordinators                       nothing
+//   Flush, FlushWithBulkStep        itself                             the queued responses
+//   SyncCompleted, ScrubFailed      the store's threads                the next responses; StoreFailed to NodeActor
 //
-// The actor also sends RecoveryProgress, ClusterIdentitySynced, DiskSpaceChanged and StoreFailed to NodeActor. The Replica state
+// The actor also sends RecoveryProgress, ClusterIdentitySynced, DiskSpaceChanged and StoreSpaceChanged to NodeActor. The state
 // machine makes the decisions. If the store is corrupt, the supervisor restarts this actor with an empty store.
 using System.Diagnostics;
 using System.Runtime.ExceptionServices;
@@ -70,6 +82,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
     private MemberSet _voting;
+    private ClusterMap? _newestMap;
     private bool _hasFailed;
     private bool _isFlushScheduled;
     private long _lastSyncMs;
@@ -99,7 +112,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         );
         var log = Context.GetLogger();
         _reporter = new ReplicaReporter(_replica, _store, node.Counters, log);
-        _diskSpace = new DiskSpaceMonitor(_replica, _store, () => _node, log, change => _parent.Tell(change, Self));
+        _diskSpace = new DiskSpaceMonitor(_replica, _store, () => _node, log, _parent);
         _transfers = new TransferAuthorizer(_replica, Context.System, () => _node);
         _forceRecovery = new ForceRecoveryCommand(_replica);
     }
@@ -117,7 +130,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     {
         if (_hasFailed && message is not AdminRequest)
         {
-            (message as StoreQuery)?.Completed(null);
+            if (message is StoreQuery query)
+                Sender.Tell(new StoreQueryCompleted(query, Pause: null), ActorRefs.NoSender);
             return;
         }
         var isOnDisk = _node.Settings.Storage.IsOnDisk;
@@ -167,8 +181,12 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 _replica.TryHandle(message);
                 break;
             case StoreQuery query:
-                query.Run(_store, _replica.Pacer);
+                query.Run(_store, _replica.Pacer, Sender);
                 return;
+            case OtherCellsChanged changed:
+                _newestMap = changed.Cells.Placement.Map;
+                CheckIfSuperseded();
+                break;
             case MembershipViewChanged membership:
                 OnMembershipViewChanged(membership);
                 break;
@@ -373,8 +391,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         _ticker.IsBusy = true;
     }
 
-    private void CheckIfSuperseded() =>
-        _replica.IsSuperseded = _node.Configuration.Placement.IsSupersededBy(_node.OtherCells.Placement.Map);
+    private void CheckIfSuperseded()
+    {
+        var placement = _node.Configuration.Placement;
+        _replica.IsSuperseded = placement.IsSupersededBy(_newestMap ?? placement.Map);
+    }
 
     // A stale store, such as one restored from a snapshot, has lost Paxos promises. Treat it as corrupt, so that the replica
     // recovers from the other members.

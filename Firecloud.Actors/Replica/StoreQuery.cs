@@ -1,15 +1,20 @@
+using Akka.Actor;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
 
 namespace Firecloud.Actors.Replica;
 
-/// <summary>Asks the replica actor to run a short read on the local store, which no other actor may access.</summary>
-/// <param name="Read">Reads the store on the replica's thread.</param>
-/// <param name="IsBulk">True if the read is background work that the replica's <see cref="BulkStepPacer"/> throttles.</param>
-/// <param name="Completed">Receives the time to wait before the next read, or null if the store has failed.</param>
-internal sealed record StoreQuery(Action<IOpenStore> Read, bool IsBulk, Action<TimeSpan?> Completed)
+/// <summary>Asks the replica actor for a short read of the local store, which no other actor may access.</summary>
+/// <remarks>
+/// The query and the objects in it belong to the replica's thread until the sender receives <see cref="StoreQueryCompleted"/>.
+/// </remarks>
+internal abstract class StoreQuery
 {
-    public void Run(IOpenStore store, BulkStepPacer pacer)
+    /// <summary>Gets a value indicating whether the read is work that the <see cref="BulkStepPacer"/> throttles.</summary>
+    public virtual bool IsBulk => false;
+
+    /// <summary>Reads the store, and responds to the sender even if the read throws an exception.</summary>
+    public void Run(IOpenStore store, BulkStepPacer pacer, IActorRef sender)
     {
         TimeSpan? pause = null;
         try
@@ -20,7 +25,18 @@ internal sealed record StoreQuery(Action<IOpenStore> Read, bool IsBulk, Action<T
         }
         finally
         {
-            Completed(pause);
+            sender.Tell(new StoreQueryCompleted(this, pause), ActorRefs.NoSender);
         }
     }
+
+    /// <summary>Reads the store and keeps the result in the query.</summary>
+    protected abstract void Read(IOpenStore store);
+}
+
+/// <summary>The replica's response to a <see cref="StoreQuery"/>.</summary>
+/// <param name="Query">The query, which holds the result.</param>
+/// <param name="Pause">The time to wait before the next read, or null if the store has failed.</param>
+internal sealed record StoreQueryCompleted(StoreQuery Query, TimeSpan? Pause)
+{
+    public bool HasRead => Pause is not null;
 }

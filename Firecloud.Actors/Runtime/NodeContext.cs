@@ -62,6 +62,10 @@ internal sealed record CellSpace(long GrowthBudgetBytes, long? EvictorFreeBytes,
 /// <summary>
 /// Holds the state that all actors of a node share and that outlives configuration changes. This type is thread-safe.
 /// </summary>
+/// <remarks>
+/// The limits, the space and the views are snapshots for the servers' threads and the status. An actor that decides with such a
+/// value must receive it in a message.
+/// </remarks>
 /// <param name="log">The log for messages that cannot be decoded.</param>
 /// <param name="time">The clock of the node.</param>
 /// <param name="maxClockSkewMs">The largest error at which the node uses its own wall clock, in milliseconds.</param>
@@ -73,9 +77,6 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
 
     /// <summary>The ID of the cluster that this node belongs to, or 0 if the node has not joined a cluster.</summary>
     public ulong ClusterId;
-
-    /// <summary>The current value of <see cref="NodeSettings.DeclaredClusterId"/>, which can be reloaded.</summary>
-    public ulong DeclaredClusterId;
 
     /// <summary>The strictest size limits of any member, or null until the membership actor has set them.</summary>
     public volatile SizeLimits? Limits;
@@ -101,8 +102,6 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
     public volatile SpaceReport Space = SpaceReport.None;
 
     public volatile CellSpace CellSpace = new(long.MaxValue, null, false);
-
-    public volatile bool IsPageCollectorBehind;
 
     public NodeCounters Counters { get; } = new();
 
@@ -178,7 +177,6 @@ internal sealed class NodeContext
             boot,
             new SharedNodeState(log, time, settings.Health.MaxClockSkewMs)
             {
-                DeclaredClusterId = settings.DeclaredClusterId,
                 Load = new LoadMonitor(settings.SlowLogThreshold, time),
                 Recency = settings.Storage.Caches.IsEmpty ? null : new RecencyTable(settings.Storage.Caches),
             }
@@ -246,16 +244,6 @@ internal sealed class NodeContext
     {
         get => _shared.CellSpace;
         set => _shared.CellSpace = value;
-    }
-
-    /// <summary>
-    /// Gets or sets a value indicating whether page writes must be throttled because the garbage collection of B+-tree pages has
-    /// fallen behind.
-    /// </summary>
-    public bool IsPageCollectorBehind
-    {
-        get => _shared.IsPageCollectorBehind;
-        set => _shared.IsPageCollectorBehind = value;
     }
 
     /// <summary>Gets the last access times of cache entries, or null if no caches are configured.</summary>
@@ -344,13 +332,6 @@ internal sealed class NodeContext
         set => Volatile.Write(ref _shared.ClusterId, value);
     }
 
-    /// <inheritdoc cref="SharedNodeState.DeclaredClusterId"/>
-    public ulong DeclaredClusterId
-    {
-        get => Volatile.Read(ref _shared.DeclaredClusterId);
-        set => Volatile.Write(ref _shared.DeclaredClusterId, value);
-    }
-
     /// <summary>Gets or sets a value indicating whether the node is still running its warm-up requests.</summary>
     public bool IsWarmingUp
     {
@@ -387,7 +368,7 @@ internal sealed class NodeContext
     /// <summary>Gets or sets the latest view of the other cells, which the coordinator maintains.</summary>
     public CellView OtherCells
     {
-        get => _shared.OtherCells ?? new(Configuration.Placement, new Dictionary<int, IReadOnlyList<Member>>());
+        get => _shared.OtherCells ?? CellView.CreateInitial(Configuration.Placement);
         set => _shared.OtherCells = value;
     }
 

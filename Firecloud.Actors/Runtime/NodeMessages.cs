@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Space;
 
 namespace Firecloud.Actors.Runtime;
 
@@ -22,10 +23,35 @@ internal sealed record AnnounceShutdown;
 /// <summary>Tells the coordinator to stop serving. It responds with true when it has completed its writes.</summary>
 internal sealed record StopServing;
 
-/// <summary>Tells the coordinator to pause all shards before a new epoch is distributed.</summary>
+/// <summary>
+/// Tells the coordinator to pause all shards before a new epoch is distributed. It then notifies the master actor.
+/// </summary>
 /// <param name="Epoch">The new epoch.</param>
-/// <param name="OnPaused">A callback that distributes the epoch. It runs on the coordinator's thread.</param>
-internal sealed record PauseForEpoch(uint Epoch, Action OnPaused);
+internal sealed record PauseForEpoch(uint Epoch);
+
+/// <summary>Sent by the coordinator when the cluster map or the state of another cell has changed.</summary>
+/// <param name="Cells">The new view of the cells.</param>
+internal sealed record OtherCellsChanged(CellView Cells);
+
+/// <summary>Sent by the coordinator when the evictor must start, stop or use another amount of free space.</summary>
+/// <param name="FreeBytes">See <see cref="CellSpace.EvictorFreeBytes"/>.</param>
+internal sealed record EvictorSpaceChanged(long? FreeBytes);
+
+/// <summary>Sent by the page collector when it has fallen behind or caught up.</summary>
+/// <param name="IsBehind">True if the writers of B+-tree pages must be throttled.</param>
+internal sealed record CollectorBacklogChanged(bool IsBehind);
+
+/// <summary>Sent by the node when <c>firecloud.cluster-id</c> has been reloaded.</summary>
+/// <param name="ClusterId">The value of the setting, or 0 if it is empty.</param>
+internal sealed record ClusterIdDeclared(ulong ClusterId);
+
+/// <summary>Sent by the membership actor when <see cref="ServiceView.ClusterAddresses"/> has changed.</summary>
+/// <param name="Addresses">The Redis Cluster addresses of the local cell.</param>
+internal sealed record RedisAddressesChanged(IReadOnlyList<string> Addresses);
+
+/// <summary>Sent by the replica when its space usage has changed in a way that concerns garbage collection or eviction.</summary>
+/// <param name="Space">The space usage of the local store.</param>
+internal sealed record StoreSpaceChanged(SpaceReport Space);
 
 /// <summary>Sent by the replica when its store has failed and can no longer be used.</summary>
 /// <param name="Reason">A human-readable description of the failure.</param>

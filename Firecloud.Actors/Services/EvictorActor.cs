@@ -1,3 +1,12 @@
+// The evictor deletes cache entries in rounds. Every member runs one if caches are configured.
+//
+//   Receives             From                  Sends
+//   EvictorSpaceChanged  CoordinatorActor (*)  nothing; the message selects the member that evicts
+//   StoreSpaceChanged    ReplicaActor (*)      nothing
+//   Tick                 its timer             StoreQuery to the replica, for a batch of candidates
+//   StoreQueryCompleted  ReplicaActor          PendingRequest to the coordinator, to delete the batch
+//
+// NodeActor forwards the messages marked (*). A round awaits its responses, and other messages wait until it has ended.
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Replica;
@@ -6,8 +15,8 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Space;
+using Firecloud.Storage;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Services;
@@ -35,6 +44,8 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
     private readonly IActorRef _replica;
     private readonly IActorRef _coordinator;
     private CacheScan _scan;
+    private SpaceReport _space = SpaceReport.None;
+    private long? _freeBytes; // Null unless this node is responsible for eviction.
     private long _nextLogMs = long.MinValue;
 
     // The estimated total cache capacity: the size of all cache entries plus the free cache space. Updated after each scan pass.
@@ -49,9 +60,11 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
         _replica = replica;
         _coordinator = coordinator;
         _scan = CreateScan();
+        Receive<StoreSpaceChanged>(changed => _space = changed.Space);
+        Receive<EvictorSpaceChanged>(changed => _freeBytes = changed.FreeBytes);
         ReceiveAsync<Tick>(async _ =>
         {
-            var restMs = _node.CellSpace.EvictorFreeBytes is { } freeBytes ? await EvictAsync(freeBytes) : 0;
+            var restMs = _freeBytes is { } freeBytes ? await EvictAsync(freeBytes) : 0;
             Timers.StartSingleTimer(Tick.Instance, Tick.Instance, TimeSpan.FromMilliseconds(RoundIntervalMs + restMs));
         });
     }
@@ -67,11 +80,11 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
     {
         _availableBytes = Math.Max(_availableBytes, freeBytes);
         var emptyPasses = 0;
-        while (SpacePolicy.GetEvictionBytes(_node.Space, _availableBytes, freeBytes) is > 0 and var wantedBytes)
+        while (SpacePolicy.GetEvictionBytes(_space, _availableBytes, freeBytes) is > 0 and var wantedBytes)
         {
-            List<EvictionCandidate> batch = [];
-            var hasRead = await TryQueryAsync(store => batch = _scan.TakeBatch(store, wantedBytes));
-            if (!hasRead || await DeleteAsync(batch) is not { } freedBytes)
+            var query = new CandidateQuery(_scan, wantedBytes);
+            var completed = await _replica.Ask<StoreQueryCompleted>(query, Timeout.InfiniteTimeSpan);
+            if (!completed.HasRead || await DeleteAsync(query.Batch) is not { } freedBytes)
             {
                 // Restart the scan after a failure. Continuing would skip the failed batch and evict newer entries before older
                 // ones.
@@ -79,11 +92,13 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
                 return 0;
             }
             freeBytes += freedBytes;
-            emptyPasses = freedBytes > 0 ? 0 : emptyPasses;
+            if (freedBytes > 0)
+                emptyPasses = 0;
             if (!_scan.IsAtEnd)
                 continue;
             _availableBytes = _scan.RetainedBytes + freeBytes;
-            if (++emptyPasses > MaxEmptyPasses)
+            emptyPasses++;
+            if (emptyPasses > MaxEmptyPasses)
                 return _scan.ReadKeys / KeysPerMsOfRest;
         }
         return 0;
@@ -116,11 +131,10 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
         return isAvailable ? deleted.Sum(entry => entry.Bytes) : null;
     }
 
-    // Returns false if the store has failed.
-    private Task<bool> TryQueryAsync(Action<IRecordStore> read)
+    private sealed class CandidateQuery(CacheScan scan, long wantedBytes) : StoreQuery
     {
-        var completion = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
-        _replica.Tell(new StoreQuery(read, IsBulk: false, pause => completion.SetResult(pause is not null)), ActorRefs.NoSender);
-        return completion.Task;
+        public List<EvictionCandidate> Batch { get; private set; } = [];
+
+        protected override void Read(IOpenStore store) => Batch = scan.TakeBatch(store, wantedBytes);
     }
 }

@@ -1,3 +1,19 @@
+// The page collector scans the local store for keys with garbage pages, and runs one job per key. Every member runs one.
+//
+//   Receives                From                   Sends
+//   ScanDue                 its timer              GarbageQuery and BackupQuery to the replica
+//   Tick                    a test                 as for ScanDue, for the full scan
+//   StoreQueryCompleted     ReplicaActor           the next query of a scan, or the next step of a job
+//   PhaseCompleted          the local coordinator  the next step of a job
+//   GracePeriodEnded        its timer              the next step of a job
+//   CancellationCompleted   the local coordinator  nothing; the request that cancels the backups of a shard has ended
+//   QueryPauseEnded         its timer              the next waiting query
+//   StoreSpaceChanged       NodeActor              nothing
+//   MembershipViewChanged   NodeActor              nothing; the view selects the member that collects
+//   ConfigurationInstalled  NodeActor              nothing
+//
+// A step is a ListingQuery to the replica or a list of PendingRequests to the coordinator. The actor also sends
+// CollectorBacklogChanged to the coordinator.
 using Akka.Actor;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Runtime;
@@ -67,6 +83,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private readonly RecordVersion[] _highestSeen = new RecordVersion[node.Configuration.Shards];
     private RecordVersion[] _idleUpTo = new RecordVersion[node.Configuration.Shards];
     private Configuration _configuration = node.Configuration;
+    private SpaceReport _space = SpaceReport.None;
+    private bool _isBehind;
     private MemberSet _responsive;
     private MemberSet _full;
     private bool _areWritesRefused;
@@ -86,9 +104,9 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     private long HeadroomBytes =>
         _areWritesRefused ? 0
         : _full.Contains(node.Self) ? long.MaxValue
-        : node.Space.Disk.HeadroomBytes;
+        : _space.Disk.HeadroomBytes;
 
-    private bool IsShortOfSpace => SpacePolicy.MustReleasePages(node.Space, HeadroomBytes);
+    private bool IsShortOfSpace => SpacePolicy.MustReleasePages(_space, HeadroomBytes);
 
     protected override void PreStart()
     {
@@ -100,8 +118,28 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     {
         switch (message)
         {
-            case Action continuation:
-                continuation();
+            case ScanDue due:
+                Start(due.Scan);
+                break;
+            case StoreQueryCompleted completed:
+                OnQueryCompleted(completed);
+                break;
+            case QueryPauseEnded ended:
+                ended.Limiter.Release();
+                break;
+            case PhaseCompleted completed:
+                Advance(completed.Job);
+                GetLimiter(completed.Phase).Release();
+                break;
+            case GracePeriodEnded ended:
+                Advance(ended.Job);
+                break;
+            case CancellationCompleted completed:
+                _cancellingShards.Remove(completed.Shard);
+                GetLimiter(completed.Phase).Release();
+                break;
+            case StoreSpaceChanged changed:
+                _space = changed.Space;
                 break;
             case Tick:
                 Start(_fullScan);
@@ -118,21 +156,30 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
                 Unhandled(message);
                 break;
         }
-        node.IsPageCollectorBehind =
+        ReportBacklog();
+        node.Counters.GarbagePostponedMs = _hasBackupEnded ? 0 : (node.Time.MonotonicMs() - _postponedSinceMs) ?? 0;
+    }
+
+    private void ReportBacklog()
+    {
+        var isBehind =
             _excessPages > MaxExcessPages
             || Math.Max(_frequentScan.LastRetainedPages, _fullScan.LastRetainedPages) > MaxRetainedPages;
-        node.Counters.GarbagePostponedMs = _hasBackupEnded ? 0 : (node.Time.MonotonicMs() - _postponedSinceMs) ?? 0;
+        if (isBehind == _isBehind)
+            return;
+        _isBehind = isBehind;
+        coordinator.Tell(new CollectorBacklogChanged(isBehind), _self);
     }
 
     private void Start(Scan scan)
     {
         if (scan.IsRunning)
             return;
-        if (scan == _frequentScan && (IsShortOfSpace || SpacePolicy.MustCollectPages(node.Space)))
+        if (scan == _frequentScan && (IsShortOfSpace || SpacePolicy.MustCollectPages(_space)))
             Start(_fullScan);
         if (_backupShard is { } shard)
-            CheckBackup(shard);
-        if (node.Space.GarbagePages == 0 || (scan == _fullScan && !_hasPostponedSinceFullScan))
+            Query(new BackupQuery(shard, node.Configuration.Shards), priority: 0);
+        if (_space.GarbagePages == 0 || (scan == _fullScan && !_hasPostponedSinceFullScan))
             _postponedSinceMs = null;
         if (scan == _fullScan)
         {
@@ -141,26 +188,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
             _deferred.Clear();
         }
         scan.IsRunning = true;
-        scan.Next = node.Space.GarbagePages >= scan.MinGarbage ? [] : null;
+        scan.Next = _space.GarbagePages >= scan.MinGarbage ? [] : null;
         Continue(scan);
-    }
-
-    private void CheckBackup(int shard)
-    {
-        var hasBackup = true;
-        Query(
-            priority: 0,
-            isBulk: false,
-            store => hasBackup = GetBackups(store, shard, node.Configuration.Shards) is not null,
-            _ =>
-            {
-                if (!hasBackup && _backupShard == shard)
-                {
-                    _backupShard = null;
-                    _hasBackupEnded = true;
-                }
-            }
-        );
     }
 
     private static byte[]? GetBackups(IOpenStore store, int shard, int shards) =>
@@ -168,7 +197,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
     private void Rest(Scan scan)
     {
-        Delay(scan, TimeSpan.FromMilliseconds(scan.IntervalMs + (scan.ReadKeys / KeysPerMsOfRest)), () => Start(scan));
+        var restMs = scan.IntervalMs + (scan.ReadKeys / KeysPerMsOfRest);
+        Timers.StartSingleTimer(scan, new ScanDue(scan), TimeSpan.FromMilliseconds(restMs));
         scan.IsRunning = false;
         scan.ReadKeys = 0;
         scan.LastRetainedPages = scan.RetainedPages;
@@ -188,30 +218,22 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
             Rest(scan);
             return;
         }
-        var isCollected = GetShardFilter();
         scan.IsReading = true;
         scan.Next = null;
-        Query(
-            priority: 0,
-            isBulk: false,
-            store => scan.Read(store, start, node.Configuration.Shards, isCollected),
-            _ =>
-            {
-                scan.IsReading = false;
-                Continue(scan);
-            }
-        );
+        Query(new GarbageQuery(scan, start, GetCollectedShards()), priority: 0);
     }
 
     // Selects the shards in which this node collects garbage. Each shard is collected by its preferred owner among the responsive
     // members. If that member's disk is full, it lacks the newest pages, so the preferred member with free space collects too.
-    private Predicate<int> GetShardFilter()
+    private bool[] GetCollectedShards()
     {
-        var configuration = _configuration;
         var isCollector =
-            configuration.GetPreferredOwner(_responsive) == node.Self
-            || configuration.GetPreferredOwner(_responsive - _full) == node.Self;
-        return shard => isCollector && configuration.GetRole(shard) is ShardRole.Serving or ShardRole.Importing;
+            _configuration.GetPreferredOwner(_responsive) == node.Self
+            || _configuration.GetPreferredOwner(_responsive - _full) == node.Self;
+        var isCollected = new bool[_configuration.Shards];
+        for (var shard = 0; shard < isCollected.Length; shard++)
+            isCollected[shard] = isCollector && _configuration.GetRole(shard) is ShardRole.Serving or ShardRole.Importing;
+        return isCollected;
     }
 
     private void StartIfDue(Scan scan, Candidate found)
@@ -219,7 +241,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         var shard = found.Key.Shard(_configuration.Shards);
         if (scan == _fullScan)
             _highestSeen[shard] = RecordVersion.Max(_highestSeen[shard], found.Modified);
-        scan.RetainedPages += found.HasBackup ? found.ExcessPages : 0;
+        if (found.HasBackup)
+            scan.RetainedPages += found.ExcessPages;
         var isIdle = scan == _fullScan && found.Modified <= _idleUpTo[shard];
         var isDue = found.IsWorthListing || isIdle || IsShortOfSpace;
         if (!isDue || _deferred.Contains(found.Key))
@@ -227,7 +250,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         // Also postpone garbage collection while the shard is being imported from another cell. B-tree pages arrive before their
         // roots, so live pages are temporarily counted as garbage.
         var isServing = !_configuration.Placement.IsSuspended && _configuration.GetRole(shard) == ShardRole.Serving;
-        if (isServing && found.Backups is { } backups && SpacePolicy.MustCancelBackups(node.Space, HeadroomBytes))
+        if (isServing && found.Backups is { } backups && SpacePolicy.MustCancelBackups(_space, HeadroomBytes))
             CancelBackups(shard, backups);
         if (found.HasBackup || !isServing)
             Postpone(found.HasBackup ? shard : null);
@@ -236,7 +259,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
             var collector = new PageCollector(found.Key, _configuration.Shards, Rules.Protocol, found.ListedPages);
             scan.ListedPages += found.ListedPages;
             _excessPages += found.ExcessPages;
-            Advance(new Job(++_lastJobId, scan, found, collector, collector.Run().GetEnumerator()));
+            _lastJobId++;
+            Advance(new Job(_lastJobId, scan, found, collector, collector.Run().GetEnumerator()));
         }
     }
 
@@ -249,7 +273,7 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
             [(TransactionKeys.ForBackupList(shard, _configuration.Shards), Operation.CompareAndSet(backups, null))],
             CancellationTimeoutMs
         );
-        Send(delete, priority: 0, () => _cancellingShards.Remove(shard));
+        Send(delete, priority: 0, new CancellationCompleted(shard, delete));
     }
 
     private void Advance(Job job)
@@ -257,17 +281,11 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
         if (!job.Phases.MoveNext())
             End(job);
         else if (job.Phases.Current == PageCollector.GracePeriod)
-            Delay(job.Id, TimeSpan.FromMilliseconds(GracePeriodMs), () => Advance(job));
+            Timers.StartSingleTimer(job.Id, new GracePeriodEnded(job), TimeSpan.FromMilliseconds(GracePeriodMs));
         else if (job.Phases.Current != PageCollector.Listing)
-            Send(job.Phases.Current, job.Id, () => Advance(job));
+            Send(job.Phases.Current, job.Id, new PhaseCompleted(job, job.Phases.Current));
         else
-            Query(job.Id, job.Found.IsBulk, job.Collector.List, hasRead =>
-            {
-                if (hasRead)
-                    Advance(job);
-                else
-                    End(job);
-            });
+            Query(new ListingQuery(job), job.Id);
     }
 
     private void End(Job job)
@@ -288,46 +306,92 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
     {
         _backupShard = backupShard;
         _hasBackupEnded = false;
-        _postponedSinceMs = _postponedSinceMs ?? node.Time.MonotonicMs();
+        _postponedSinceMs ??= node.Time.MonotonicMs();
         _hasPostponedSinceFullScan = true;
     }
 
-    private void Send(Phase phase, long priority, Action completed)
+    private Limiter GetLimiter(Phase phase) => phase.Requests.Count > MaxSmallPhaseRequests ? _largePhases : _smallPhases;
+
+    private Limiter GetLimiter(StoreQuery query) => query.IsBulk ? _bulkQueries : _queries;
+
+    // Sends the requests of a phase. The actor receives the given message when all of them have completed.
+    private void Send(Phase phase, long priority, object completed)
     {
-        var limiter = phase.Requests.Count > MaxSmallPhaseRequests ? _largePhases : _smallPhases;
-        limiter.Acquire(priority, () =>
+        GetLimiter(phase).Acquire(priority, Submit);
+
+        void Submit()
         {
             List<PendingRequest> requests = [];
-            phase.Start(requests.Add, _flow, () => Post(OnCompleted));
+            phase.Start(requests.Add, _flow, () => _self.Tell(completed, ActorRefs.NoSender));
             coordinator.Tell(requests, ActorRefs.NoSender);
-        });
-
-        void OnCompleted()
-        {
-            completed();
-            limiter.Release();
         }
     }
 
-    private void Query(long priority, bool isBulk, Action<IOpenStore> read, Action<bool> completed)
+    private void Query(StoreQuery query, long priority) => GetLimiter(query).Acquire(priority, () => replica.Tell(query, _self));
+
+    private void OnQueryCompleted(StoreQueryCompleted completed)
     {
-        var limiter = isBulk ? _bulkQueries : _queries;
-        var query = new StoreQuery(read, isBulk, pause => Post(() => OnCompleted(pause)));
-        limiter.Acquire(priority, () => replica.Tell(query, ActorRefs.NoSender));
-
-        void OnCompleted(TimeSpan? pause)
+        switch (completed.Query)
         {
-            completed(pause is not null);
-            if (pause > TimeSpan.Zero)
-                Delay(limiter, pause.Value, limiter.Release);
-            else
-                limiter.Release();
+            case GarbageQuery garbage:
+                garbage.Scan.IsReading = false;
+                Continue(garbage.Scan);
+                break;
+            case ListingQuery listing when completed.HasRead:
+                Advance(listing.Job);
+                break;
+            case ListingQuery listing:
+                End(listing.Job);
+                break;
+            case BackupQuery { HasEnded: true } backup when backup.Shard == _backupShard:
+                _backupShard = null;
+                _hasBackupEnded = true;
+                break;
         }
+        var limiter = GetLimiter(completed.Query);
+        if (completed.Pause is { } pause && pause > TimeSpan.Zero)
+            Timers.StartSingleTimer(limiter, new QueryPauseEnded(limiter), pause);
+        else
+            limiter.Release();
     }
 
-    private void Post(Action continuation) => _self.Tell(continuation, ActorRefs.NoSender);
+    private sealed record ScanDue(Scan Scan);
 
-    private void Delay(object timer, TimeSpan delay, Action continuation) => Timers.StartSingleTimer(timer, continuation, delay);
+    private sealed record QueryPauseEnded(Limiter Limiter);
+
+    private sealed record PhaseCompleted(Job Job, Phase Phase);
+
+    private sealed record GracePeriodEnded(Job Job);
+
+    private sealed record CancellationCompleted(int Shard, Phase Phase);
+
+    /// <summary>Reads the next keys of a scan that have garbage pages.</summary>
+    private sealed class GarbageQuery(Scan scan, byte[] start, bool[] isCollectedByShard) : StoreQuery
+    {
+        public Scan Scan => scan;
+
+        protected override void Read(IOpenStore store) => scan.Read(store, start, isCollectedByShard);
+    }
+
+    /// <summary>Lists the next pages of the key that a job collects.</summary>
+    private sealed class ListingQuery(Job job) : StoreQuery
+    {
+        public Job Job => job;
+
+        public override bool IsBulk => job.Found.IsBulk;
+
+        protected override void Read(IOpenStore store) => job.Collector.List(store);
+    }
+
+    /// <summary>Checks whether the backups of a shard have ended.</summary>
+    private sealed class BackupQuery(int shard, int shards) : StoreQuery
+    {
+        public int Shard => shard;
+
+        public bool HasEnded { get; private set; }
+
+        protected override void Read(IOpenStore store) => HasEnded = GetBackups(store, shard, shards) is null;
+    }
 
     private sealed record Job(long Id, Scan Scan, Candidate Found, PageCollector Collector, IEnumerator<Phase> Phases);
 
@@ -372,20 +436,22 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
         public long LastRetainedPages { get; set; }
 
-        public void Read(IOpenStore store, byte[] start, int shards, Predicate<int> isCollected)
+        public void Read(IOpenStore store, byte[] start, bool[] isCollectedByShard)
         {
+            var shards = isCollectedByShard.Length;
             var bytes = 0;
             foreach (var (key, garbage) in store.GetGarbage(start))
             {
                 var shard = key.Shard(shards);
-                if (garbage >= minGarbage && isCollected(shard))
+                if (garbage >= minGarbage && isCollectedByShard[shard])
                 {
                     var root = store.GetMetadata(shard, key);
                     Found.Enqueue(new Candidate(key, garbage, root.TreePages, root.Modified, GetBackups(store, shard, shards)));
                     bytes += root.ValueBytes;
                 }
                 bytes += key.Length;
-                if (++ReadKeys % MaxKeysPerQuery != 0 && bytes < MaxBytesPerQuery)
+                ReadKeys++;
+                if (ReadKeys % MaxKeysPerQuery != 0 && bytes < MaxBytesPerQuery)
                     continue;
                 Next = [.. key.Span, 0];
                 break;
@@ -404,7 +470,8 @@ internal sealed class PageCollectorActor(NodeContext node, IActorRef replica, IA
 
         public void Acquire(long priority, Action start)
         {
-            if (++_count <= maxInFlight)
+            _count++;
+            if (_count <= maxInFlight)
                 start();
             else
                 _waiting.Enqueue(start, priority);

@@ -1,3 +1,17 @@
+// The pub/sub actor delivers published messages to the subscribers of every node. Every member runs one.
+//
+//   Receives                        From              Sends
+//   Publication                     the Redis server  PublishBatch to the members of all cells
+//   PublishBatch                    other nodes       PublishAck after the delivery, or PublishRejection
+//   PublishAck, PublishRejection    other nodes       the next PublishBatch
+//   SubscriptionSurvey              the Redis server  SubscriptionQuery to the members of all cells
+//   SubscriptionQuery               other nodes       SubscriptionReport
+//   SubscriptionReport              other nodes       nothing; the last report completes the survey
+//   MembershipViewChanged           NodeActor         the batches that waited for a member
+//   ConfigurationInstalled          NodeActor         nothing
+//   PeerReachable, PeerUnreachable  the transport     the batches that waited for a member of another cell
+//   PeerSuspected                   the transport     nothing
+//   Tick                            its timer         retransmissions
 using Akka.Actor;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;

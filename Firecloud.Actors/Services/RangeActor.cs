@@ -1,3 +1,18 @@
+// The range actor reads ranges of keys from a quorum of replicas and from other cells. Every member runs one.
+//
+//   Receives                From                        Sends
+//   RangeRequest            a client                    RangePageRequest to replicas, CellRangeRequest to other cells
+//   LocalRangeRequest       a server, SlotCleanerActor  as for RangeRequest
+//   CellRangeRequest        RangeActor of another cell  RangePageRequest to replicas
+//   RangePage               the replicas                the response, or PendingRequest for the keys that need a get
+//   GetCompleted            the local coordinator       the response
+//   CellRangeResponse       RangeActor of another cell  the response
+//   MembershipViewChanged   NodeActor                   the requests that must go to other members
+//   ConfigurationInstalled  NodeActor                   as for MembershipViewChanged
+//   OtherCellsChanged       NodeActor                   the requests that waited for a cell
+//   Tick                    its timer                   retransmissions, and the responses to reads that have timed out
+//
+// The response is a RangeResponse, or a CellRangeResponse for another cell.
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
@@ -48,6 +63,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     );
     private readonly FrameFastPath _fastPath = FrameFastPath.For(Context.System);
     private NodeContext _node;
+    private CellView _otherCells;
     private bool _isTicking;
 
     public RangeActor(NodeContext node)
@@ -55,7 +71,8 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         var graceMs = node.Settings.Gateway.QuorumGraceMs;
         _node = node;
         _reader = new RangeReader(node.Configuration, node.Self, node.Settings.Limits.MaxKeyBytes, graceMs, Random.Shared);
-        _cells = new CrossCellReader(_reader, () => node.OtherCells, graceMs, Random.Shared);
+        _otherCells = CellView.CreateInitial(node.Configuration.Placement);
+        _cells = new CrossCellReader(_reader, () => _otherCells, graceMs, Random.Shared);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -90,6 +107,9 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
             case ConfigurationInstalled installed:
                 _node = _node.WithConfiguration(installed.Record);
                 _reader.SetConfiguration(_node.Configuration, now);
+                break;
+            case OtherCellsChanged changed:
+                _otherCells = changed.Cells;
                 break;
             case Tick:
                 _isTicking = false;

@@ -1,3 +1,10 @@
+// The slot cleaner deletes idle commit slots in passes. Every member runs one.
+//
+//   Receives                   From               Sends
+//   CleanupRequest             the control plane  LocalRangeRequest to RangeActor, then PendingRequest to the coordinator
+//   Tick                       its timer          as for CleanupRequest
+//   MembershipViewChanged      NodeActor          nothing; the view selects the member that cleans
+//   PassEnded, Status.Failure  its own pass       nothing
 using Akka.Actor;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;

@@ -1,3 +1,13 @@
+// The watch actor finds changed keys for the watchers of its node. Every member runs one.
+//
+//   Receives                From                   Sends
+//   WatchRequest            a client or a server   ChangesRequest to replicas, WatchResponse, or AdminReply if denied
+//   ChangesResponse         the replicas           PendingRequest to the local coordinator, to read the changed keys
+//   GetCompleted            the local coordinator  WatchResponse
+//   MembershipViewChanged   NodeActor              nothing
+//   ConfigurationInstalled  NodeActor              nothing
+//   Tick                    its timer              ChangesRequest, and WatchResponse to requests that have waited too long
+//   Flush                   itself                 the output that the other messages have queued
 using Akka.Actor;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;

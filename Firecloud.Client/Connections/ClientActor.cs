@@ -2,6 +2,21 @@
 // attempt number and ballots of each request, so that a request can be retried at another node without being applied twice.
 //
 // This actor hosts the Gateway and CellLinks state machines, as the coordinator actor does on a node.
+//
+//   Receives                        From              Sends
+//   PendingRequest, or a list       the application   RequestBatch to the owner of the shard
+//   CancelRequest                   the application   nothing
+//   CompletedRequest                the application   RequestReport to a node, on a later tick
+//   MapRefresh                      RemoteConnection  ConfigurationRequest
+//   SeedDiscovered                  SeedNodes         ConfigurationRequest
+//   ConfigurationReply              a node            the requests that waited for the cell
+//   ReplyBatch                      a coordinator     retries; the other replies complete their PendingRequest
+//   AnnouncementBatch               a coordinator     nothing; it names the owner of a shard
+//   PeerReachable, PeerUnreachable  the transport     ConfigurationRequest, and retries at other nodes
+//   PeerSuspected                   the transport     retries at other nodes
+//   Tick                            its timer         retries, RequestReport, and ConfigurationRequest as a heartbeat
+//   HedgeCheck                      its timer         a second attempt of each slow get
+//   Flush, DeferredFlush            itself            the output that the other messages have queued
 using System.Diagnostics;
 using Akka.Actor;
 using Firecloud.Protocol.Cells;

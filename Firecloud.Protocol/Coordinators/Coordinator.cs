@@ -66,7 +66,7 @@ internal sealed class Coordinator
     private ProposerContext _context;
     private Admission _admission;
     private CoordinatorView _view;
-    private Action? _onPaused;
+    private uint? _pausingForEpoch;
     private bool _isStopping;
     private long _epochGraceEndMs = long.MinValue;
     private long _lastInputMs = long.MaxValue;
@@ -175,13 +175,14 @@ internal sealed class Coordinator
 
     /// <summary>Asks all members to complete their writes and to hold new requests until the next epoch is installed.</summary>
     /// <param name="epoch">The epoch that the caller is about to distribute.</param>
-    /// <param name="onPaused">
-    /// A callback that is due when the members have responded or the hand-over has timed out. It replaces an earlier callback.
-    /// </param>
-    public void PauseForEpoch(uint epoch, Action onPaused)
+    /// <remarks>
+    /// The coordinator outputs <see cref="PausedForEpoch"/> when the members have responded or the hand-over has timed out. If
+    /// this method is called again before then, only the last call gets a response.
+    /// </remarks>
+    public void PauseForEpoch(uint epoch)
     {
-        var mustClaim = epoch > Epoch && _onPaused is null && _limits.Proposer.HandOverTimeoutMs > 0;
-        _onPaused = onPaused;
+        var mustClaim = epoch > Epoch && _pausingForEpoch is null && _limits.Proposer.HandOverTimeoutMs > 0;
+        _pausingForEpoch = epoch;
         if (mustClaim)
             _context.HandOvers.ClaimForNextEpoch();
     }
@@ -368,9 +369,6 @@ internal sealed class Coordinator
     /// <summary>Sets the maximum size that a value may reach through an update such as an append, in bytes.</summary>
     public void SetMaxValueBytes(int bytes) => _context.MaxValueBytes = bytes;
 
-    /// <summary>Gets or sets a value indicating whether the writers of B+-tree pages must be throttled.</summary>
-    public bool IsPageCollectorBehind { get; set; }
-
     public TransactionCounters TransactionCounters => _context.TransactionCounters;
 
     /// <summary>Gets the numbers of written pages, deleted pages and throttled writes since the coordinator started.</summary>
@@ -437,10 +435,8 @@ internal sealed class Coordinator
     /// <inheritdoc cref="Uplink.IsFull"/>
     public bool IsUplinkFull => _uplink.IsFull;
 
-    /// <summary>Postpones the timeouts of messages that may wait in a send queue. Call this method before each tick.</summary>
-    /// <param name="links">The state of the links to the members.</param>
-    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
-    public void OnLinkDelays(LinkDelays links, long nowMs)
+    // Postpones the timeouts of messages that may wait in a send queue.
+    private void OnLinkDelays(LinkDelays links, long nowMs)
     {
         _uplink.Update(links, (_context.Reachability.Responsive - _view.Demoted).Without(_self), nowMs);
         var delayed = _uplink.IsFull || _uplink.HoldsWrites ? _configuration.Votes.AllMembers : links.Congested;
@@ -449,12 +445,14 @@ internal sealed class Coordinator
     }
 
     /// <summary>Advances the clock and handles timeouts and retransmissions.</summary>
-    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
-    public void OnTick(long nowMs)
+    public void OnTick(in CoordinatorTick tick)
     {
+        var nowMs = tick.NowMs;
+        OnLinkDelays(tick.Links, nowMs);
+        Gateway.TimeoutMultiplier = tick.TimeoutMultiplier;
         Gateway.OnTick(nowMs);
         Proposer.OnTick(nowMs);
-        _context.Pages.OnTick(IsPageCollectorBehind, nowMs);
+        _context.Pages.OnTick(tick.IsPageCollectorBehind, nowMs);
         _pulls.OnTick(nowMs);
         _forwardedRequests.OnTick(nowMs);
         _clientRequests.OnTick(nowMs);
@@ -493,9 +491,9 @@ internal sealed class Coordinator
         _admission.CompleteVerifications();
         // Held requests arrived before the waiting ones, so they start first. This also ends the hand-overs of a pause.
         Proposer.ResumeHeldRequests();
-        var onPaused = _context.HandOvers.IsSettled ? _onPaused : null;
-        if (onPaused is not null)
-            _onPaused = null;
+        var pausedForEpoch = _context.HandOvers.IsSettled ? _pausingForEpoch : null;
+        if (pausedForEpoch is not null)
+            _pausingForEpoch = null;
         Proposer.SpareCommittingLocks();
         _resolver.Resolve(_context.LockWaits.Overdue);
         foreach (var pull in Drain(Proposer.Outbox.Pulls))
@@ -532,8 +530,8 @@ internal sealed class Coordinator
             _unusedReplyLists.Push(replies);
         }
         _replies.Clear();
-        if (onPaused is not null)
-            output.Add(new(Destination.Host, [], onPaused));
+        if (pausedForEpoch is { } epoch)
+            output.Add(new(Destination.Host, [], new PausedForEpoch(epoch)));
         return output;
 
         void SendToReplicas(MemberSet members, ReplicaItem[] items)

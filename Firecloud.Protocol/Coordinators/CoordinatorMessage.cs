@@ -10,9 +10,13 @@ internal enum Destination
     Coordinator,
     Gateway,
 
-    /// <summary>The message is a callback, which the coordinator's host must run after sending the other messages.</summary>
+    /// <summary>The host of the coordinator. Such a message follows all other messages of a flush.</summary>
     Host,
 }
+
+/// <summary>Reports that the pause that <see cref="Coordinator.PauseForEpoch"/> requested has begun.</summary>
+/// <param name="Epoch">The epoch that can now be distributed.</param>
+internal sealed record PausedForEpoch(uint Epoch);
 
 /// <summary>An outgoing message from a coordinator. The actor or simulator that hosts the coordinator delivers it.</summary>
 /// <param name="To">The type of component that receives the message.</param>

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Master;
 using Firecloud.Actors.Runtime;
+using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -64,7 +65,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         // A new epoch ends every ballot, so the coordinators complete their writes first.
         var pause = Coordinators[LocalMember].ExpectMsg<PauseForEpoch>();
         ExpectNoMsgAt([.. Replicas, .. MembershipActors]);
-        pause.OnPaused();
+        SendLocal(new PausedForEpoch(pause.Epoch));
         Install(ExpectBroadcast(replaced));
 
         // In its third and last step, the membership change removes the target member list from the configuration.

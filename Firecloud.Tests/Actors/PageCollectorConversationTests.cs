@@ -7,6 +7,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Space;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Tests.Collections;
 using Firecloud.TestSupport.Data;
@@ -24,10 +25,12 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
     private static readonly Key Key = GroupHarness.Key;
     private static readonly Key Backups = TransactionKeys.ForBackupList(0, shards: 1);
 
-    private readonly Queue<object> _messages = new();
+    private readonly Queue<(object Message, IActorRef Sender)> _messages = new();
     private readonly GroupHarness _tree = new(maxValueBytes: 512);
     private readonly TreeRoot _root;
     private NodeContext _node = null!;
+    private long _headroomBytes = long.MaxValue;
+    private bool _isBehind;
     private ulong _sequence;
     private int _queries;
     private int _requests;
@@ -105,11 +108,11 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         AddGarbage(Key, pages);
 
         Run(seconds: 2);
-        Assert.Equal((pages, isBehind), (Store.Pages.Garbage, _node.IsPageCollectorBehind));
+        Assert.Equal((pages, isBehind), (Store.Pages.Garbage, _isBehind));
         Run(seconds: 5);
 
         AssertOnlyTreeRemains();
-        Assert.False(_node.IsPageCollectorBehind);
+        Assert.False(_isBehind);
     }
 
     [Fact]
@@ -119,7 +122,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
             AddGarbage(new Key($"{i}"), 1);
 
         Run(seconds: 31);
-        Assert.Equal((3 * 4096, true), (_requests, _node.IsPageCollectorBehind));
+        Assert.Equal((3 * 4096, true), (_requests, _isBehind));
         Run(seconds: 5);
 
         AssertOnlyTreeRemains();
@@ -132,12 +135,12 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         Write(Backups, [1]);
 
         Run(seconds: 2);
-        Assert.Equal((0, true), (_requests, _node.IsPageCollectorBehind));
+        Assert.Equal((0, true), (_requests, _isBehind));
         Write(Backups, null);
         Run(seconds: 12);
 
         AssertOnlyTreeRemains();
-        Assert.False(_node.IsPageCollectorBehind);
+        Assert.False(_isBehind);
     }
 
     [Theory, InlineData(true), InlineData(false)]
@@ -151,7 +154,7 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
             Install(new(active.Configuration.WithPlacement(active.Configuration.Placement with { AwaitsRestore = true })));
 
         Run(seconds: 100);
-        Assert.Equal((0, false), (_requests, _node.IsPageCollectorBehind));
+        Assert.Equal((0, false), (_requests, _isBehind));
         Assert.InRange(_node.Counters.GarbagePostponedMs, 95_000, 100_000);
         Write(Backups, null);
         Install(active);
@@ -240,22 +243,37 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
                 false
             )
         );
-        _node.Space = _node.Space with { GarbagePages = Store.Pages.Garbage };
     }
 
-    private void SetHeadroom(long bytes) => _node.Space = _node.Space with { Disk = new() { HeadroomBytes = bytes } };
+    private void SetHeadroom(long bytes) => _headroomBytes = bytes;
 
     private void Run(int seconds)
     {
         for (var step = 0; step < 10 * seconds; step++)
         {
+            var disk = new DiskSpaceStatus { HeadroomBytes = _headroomBytes };
+            SendLocal(new StoreSpaceChanged(SpaceReport.None with { Disk = disk, GarbagePages = Store.Pages.Garbage }));
             Time.Advance(TimeSpan.FromMilliseconds(100));
-            while (_messages.TryDequeue(out var message))
-            {
-                _queries += message is StoreQuery ? 1 : 0;
-                (message as StoreQuery)?.Run(Store, new BulkStepPacer(() => 0));
-                (message as List<PendingRequest>)?.ForEach(Execute);
-            }
+            while (_messages.TryDequeue(out var next))
+                Handle(next.Message, next.Sender);
+        }
+    }
+
+    private void Handle(object message, IActorRef sender)
+    {
+        switch (message)
+        {
+            case StoreQuery query:
+                _queries++;
+                query.Run(Store, new BulkStepPacer(() => 0), sender);
+                break;
+            case CollectorBacklogChanged backlog:
+                Assert.NotEqual(_isBehind, backlog.IsBehind);
+                _isBehind = backlog.IsBehind;
+                break;
+            default:
+                Assert.IsType<List<PendingRequest>>(message).ForEach(Execute);
+                break;
         }
     }
 
@@ -268,8 +286,8 @@ public sealed class PageCollectorConversationTests : ConversationTestKit
         request.Complete(OperationResult.Applied with { Value = record.Value, ValueKind = record.ValueKind });
     }
 
-    private sealed class Recorder(Queue<object> messages) : UntypedActor
+    private sealed class Recorder(Queue<(object, IActorRef)> messages) : UntypedActor
     {
-        protected override void OnReceive(object message) => messages.Enqueue(message);
+        protected override void OnReceive(object message) => messages.Enqueue((message, Sender));
     }
 }

@@ -37,6 +37,18 @@ public sealed class ReplicaConversationTests : ConversationTestKit
 
         // When a replica starts voting, it sends the local coordinator a list of its promised ballots.
         Coordinators[LocalMember].ExpectMsg<PromisedBallots>();
+        Parent.ExpectMsg<StoreSpaceChanged>();
+    }
+
+    [Fact]
+    public void Replica_does_not_report_its_space_again_while_there_is_nothing_to_reclaim()
+    {
+        Send(Accept(MasterBallot, sequence: 1, "v"), from: Master);
+        ExpectResponse(ReplicaStatus.Ok, at: Master);
+
+        Advance(milliseconds: 1000);
+
+        Parent.ExpectNoMsg();
     }
 
     [Fact]

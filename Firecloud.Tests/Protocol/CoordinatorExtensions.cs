@@ -1,12 +1,24 @@
 using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>Provides test helpers that set a coordinator's membership view and filter its output by message type.</summary>
+/// <summary>Provides test helpers that tick a coordinator, set its membership view and filter its output by type.</summary>
 internal static class CoordinatorExtensions
 {
+    public static void OnTick(this Coordinator node, long nowMs, LinkDelays? links = null) =>
+        node.OnTick(
+            new CoordinatorTick
+            {
+                NowMs = nowMs,
+                Links = links ?? LinkDelays.None,
+                TimeoutMultiplier = node.Gateway.TimeoutMultiplier,
+                IsPageCollectorBehind = false,
+            }
+        );
+
     public static void SetReachable(
         this Coordinator node,
         MemberSet usable,

@@ -69,6 +69,9 @@ internal sealed class VirtualTimeCluster
     /// <summary>Gets or sets the link delays that all nodes see, or null to derive them from the uplink's queue.</summary>
     public LinkDelays? Links { get; set; }
 
+    /// <summary>Gets or sets a callback that runs when a coordinator outputs <see cref="PausedForEpoch"/>.</summary>
+    public Action? Paused { get; set; }
+
     /// <summary>
     /// Gets the random generator that adds jitter to message delays, or null for no jitter. Jitter varies the order of messages
     /// across links.
@@ -175,8 +178,7 @@ internal sealed class VirtualTimeCluster
         if (WallOffsetsMs is not null)
             Nodes[node].SetTime(new ClusterTime(wallMs, wallMs));
         var congested = _configuration.Votes.AllMembers.Where(to => _lastDueMs[node, to] - NowMs - DelayMs >= 100);
-        Nodes[node].OnLinkDelays(Links ?? new([.. congested], new long[Votes.MaxMembers]), NowMs);
-        Nodes[node].OnTick(NowMs);
+        Nodes[node].OnTick(NowMs, Links ?? new([.. congested], new long[Votes.MaxMembers]));
         _scanners[node].OnTick(_configuration, _configuration.Votes.AllMembers.Without(FailedMember), NowMs, wallMs);
         if (Nodes[node].TakeAnnouncements() is { } announcements)
             Send(node, new(Destination.Coordinator, MemberSet.All.Without(node), announcements));
@@ -207,7 +209,8 @@ internal sealed class VirtualTimeCluster
 
     private void Send(int from, CoordinatorMessage message)
     {
-        (message.Body as Action)?.Invoke();
+        if (message.Body is PausedForEpoch)
+            Paused?.Invoke();
         var members = message.To == Destination.Gateway ? [message.Gateway.GetAddress<int>()] : message.Members;
         foreach (var to in members & _configuration.Votes.AllMembers)
         {

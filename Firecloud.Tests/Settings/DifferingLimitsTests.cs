@@ -1,4 +1,6 @@
+using Akka.Actor;
 using Firecloud.Client;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -85,7 +87,9 @@ public sealed class DifferingLimitsTests
         await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)]);
         Assert.Equal(10, (await client.GetLimitsAsync()).MaxKeyBytes);
 
-        cluster.Node(0).Limits = HighLimits;
+        var epoch = cluster.Node(0).Configuration.Epoch;
+        var view = new MembershipViewChanged([0], [], [0], NodeState.Voting, 0, [], 0, [], null, epoch) { Limits = HighLimits };
+        cluster.System(0).ActorSelection("/user/firecloud/master").Tell(view, ActorRefs.NoSender);
 
         await Polling.UntilAsync(async () => (await client.GetLimitsAsync()).MaxKeyBytes == 20, "the client's limits");
     }

@@ -5,7 +5,11 @@ namespace Firecloud.Protocol.Coordinators.Quorums;
 /// <summary>The state of a node's links to the other members. It is only a hint; safety does not depend on it.</summary>
 /// <param name="Congested">The members to which so much data is on its way that their responses may be late.</param>
 /// <param name="DelaysMs">The time for which a small message would wait for earlier ones, indexed by member.</param>
-internal readonly record struct LinkDelays(MemberSet Congested, long[] DelaysMs);
+internal readonly record struct LinkDelays(MemberSet Congested, long[] DelaysMs)
+{
+    /// <summary>Gets the state of idle links.</summary>
+    public static LinkDelays None { get; } = new([], new long[Votes.MaxMembers]);
+}
 
 /// <summary>Detects that a node's own traffic fills its uplink, and keeps the members that share it in step.</summary>
 /// <remarks>

@@ -21,4 +21,7 @@ internal sealed record CellView(Placement Placement, IReadOnlyDictionary<int, IR
 
     /// <summary>Gets a value indicating whether the map includes the maps of a quorum of another cell.</summary>
     public bool HasMapOfOtherCell { get; init; }
+
+    /// <summary>Returns the view of a node that has no response from another cell yet.</summary>
+    public static CellView CreateInitial(Placement home) => new(home, ReadOnlyDictionary<int, IReadOnlyList<Member>>.Empty);
 }

@@ -235,6 +235,7 @@ public class CoordinatorTests
             Run(cluster, 1, Operation.Increment(1));
             List<PendingCall> calls = [];
             bool? wasIdleWhenPaused = null;
+            cluster.Paused = () => wasIdleWhenPaused = !nodes.Any(node => node.Proposer.HasUndecidedWrites);
             for (var i = 0; i < Writes; i++)
             {
                 // The nodes learn of the change at different times.
@@ -242,7 +243,7 @@ public class CoordinatorTests
                 if (informed >= 0 && cause != "epoch")
                     nodes[informed].SetReachable([0, 1, 2, 3], demoted: cause == "demotion" ? [0] : []);
                 if (i == 10 && cause == "epoch")
-                    nodes[1].PauseForEpoch(2, () => wasIdleWhenPaused = !nodes.Any(node => node.Proposer.HasUndecidedWrites));
+                    nodes[1].PauseForEpoch(2);
                 calls.Add(Submit(cluster, 1 + (i % 3), Operation.Increment(1)));
                 cluster.RunEvents(count: 4);
             }

@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -15,6 +16,19 @@ internal sealed class SimHints(Simulation simulation)
     private readonly SimRandom _random = simulation.Random;
     private readonly Contention _contention = new();
     private readonly LargeValueSizes _largeValues = new();
+    private LinkDelays _links = LinkDelays.None;
+    private int _timeoutMultiplier = 1;
+    private bool _isPageCollectorBehind;
+
+    /// <summary>Returns a tick with the load signals that were drawn last.</summary>
+    public CoordinatorTick CreateTick(long nowMs) =>
+        new()
+        {
+            NowMs = nowMs,
+            Links = _links,
+            TimeoutMultiplier = _timeoutMultiplier,
+            IsPageCollectorBehind = _isPageCollectorBehind,
+        };
 
     /// <summary>
     /// Returns limits that enable the pacing of large requests and treat the first simulated key as a cache entry.
@@ -27,18 +41,18 @@ internal sealed class SimHints(Simulation simulation)
         };
 
     /// <summary>
-    /// Passes new random load signals to a node's coordinator, and returns the membership view with random health signals added.
+    /// Draws new random load signals for a node's coordinator, and returns the membership view with random health signals added.
     /// </summary>
     public CoordinatorView Draw(SimNode node, CoordinatorView view)
     {
         var coordinator = node.Coordinator!;
         var members = node.Configuration.Votes.AllMembers;
-        coordinator.Gateway.TimeoutMultiplier = IsUnusual() ? 4 : 1;
+        _timeoutMultiplier = IsUnusual() ? 4 : 1;
         var congested = IsUnusual() ? members.Without(node.Slot) : DrawOtherMember();
         var lagging = DrawOtherMember();
         long[] delaysMs = [.. MemberSet.All.Select(member => lagging.Contains(member) ? 1000 : 0)];
-        coordinator.OnLinkDelays(new(congested, delaysMs), node.ClockMs);
-        coordinator.IsPageCollectorBehind = IsUnusual();
+        _links = new LinkDelays(congested, delaysMs);
+        _isPageCollectorBehind = IsUnusual();
         _largeValues.Set(
             simulation.Keys[^1],
             IsUnusual() ? LargeRequestPacer.MinBytes : 0,

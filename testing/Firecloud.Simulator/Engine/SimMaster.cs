@@ -16,6 +16,7 @@ internal sealed class SimMaster
 
     // Simulated packets have no destination actor, so these nonces identify the range pages that belong to re-replication.
     private readonly HashSet<ulong> _pageNonces = [];
+    private ConfigurationRecord? _awaitingPause;
 
     public SimMaster(Simulation simulation, SimNode node)
     {
@@ -64,6 +65,8 @@ internal sealed class SimMaster
         if (_maps is not null)
             OnTick();
     }
+
+    public void OnPausedForEpoch() => Broadcast(_awaitingPause!);
 
     public void OnSessionChanged(SimNode peer) => _maps!.OnReachabilityChanged(peer.Configuration.Placement.Cell);
 
@@ -134,7 +137,10 @@ internal sealed class SimMaster
         if ((_maps is null ? _reconfigurator.PendingUpdate : _reconfigurator.TakeBroadcast()) is not { } update)
             return;
         if (update.Configuration.Epoch > _node.Configuration.Epoch)
-            _node.PauseForEpoch(update.Configuration.Epoch, () => Broadcast(update));
+        {
+            _awaitingPause = update;
+            _node.PauseForEpoch(update.Configuration.Epoch);
+        }
         else
             Broadcast(update);
     }

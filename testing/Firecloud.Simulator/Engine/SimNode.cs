@@ -2,6 +2,7 @@
 // CoordinatorActor. All protocol logic is the production code.
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Coordinators;
+using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Health;
@@ -144,7 +145,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         };
         Coordinator.Gateway.RequestCompleted = simulation.Lifetimes.OnCompleted;
         Coordinator.SetTime(ClusterTime);
-        Coordinator.OnTick(ClockMs);
+        Coordinator.OnTick(CreateTick());
         Master = new SimMaster(simulation, this);
         Links = simulation.Cells is null ? null : new SimCellLinks(simulation, this, Coordinator.Gateway, ClockMs);
         Ranges = simulation.Options.RangeReadRate > 0 ? new SimRangeHost(simulation, this) : null;
@@ -398,10 +399,10 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     }
 
     /// <inheritdoc cref="Coordinator.PauseForEpoch"/>
-    public void PauseForEpoch(uint epoch, Action onPaused)
+    public void PauseForEpoch(uint epoch)
     {
         Scheduler.BeforeInput();
-        Coordinator!.PauseForEpoch(epoch, onPaused);
+        Coordinator!.PauseForEpoch(epoch);
         Scheduler.AfterInput();
     }
 
@@ -465,11 +466,23 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         SetView(View, Suspected);
     }
 
+    /// <summary>Returns the input for a tick of the coordinator at the node's current time.</summary>
+    public CoordinatorTick CreateTick() =>
+        _hints is not null && !simulation.IsHealed
+            ? _hints.CreateTick(ClockMs)
+            : new CoordinatorTick
+            {
+                NowMs = ClockMs,
+                Links = LinkDelays.None,
+                TimeoutMultiplier = 1,
+                IsPageCollectorBehind = false,
+            };
+
     public void Tick()
     {
         Scheduler.ReplayIdleTicks();
         Coordinator!.SetTime(ClusterTime);
-        Coordinator.OnTick(ClockMs);
+        Coordinator.OnTick(CreateTick());
         Links?.OnTick(ClockMs);
         _replica.OnTick(ClockMs);
         Ranges?.OnTick();
@@ -521,8 +534,8 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
                 simulation.Network.Send(id, message.Gateway.GetAddress<int>(), message.Body, Coordinator.Epoch);
         }
         Links?.Flush(ClockMs);
-        if (output is [.., { Body: Action action }])
-            action();
+        if (output is [.., { Body: PausedForEpoch }])
+            Master.OnPausedForEpoch();
     }
 
     /// <summary>

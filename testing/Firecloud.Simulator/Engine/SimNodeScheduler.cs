@@ -116,7 +116,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
         ReplayIdleTicks();
         Coordinator.SetTime(node.ClusterTime);
         if (!_ticking)
-            Coordinator.OnTick(node.ClockMs);
+            Coordinator.OnTick(node.CreateTick());
         node.Links?.OnTick(node.ClockMs);
     }
 

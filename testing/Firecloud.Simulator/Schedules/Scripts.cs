@@ -180,7 +180,7 @@ internal static partial class Scripts
         s.Deliver(p => p.IsBetween(1, 3) || p.To == 4);
         s.Drop(_ => true);
         // Advance time so that node 2 retransmits its pending requests.
-        s.Simulation.Nodes[2].Coordinator!.OnTick(1_000_000);
+        s.Simulation.Nodes[2].Coordinator!.OnTick(s.Simulation.Nodes[2].CreateTick() with { NowMs = 1_000_000 });
         s.Simulation.Nodes[2].Flush();
         s.Deliver(p => p.IsBetween(0, 2) || p.To == 4); // Nodes 0 and 2 form a quorum only in epoch 1.
         s.DeliverAll();

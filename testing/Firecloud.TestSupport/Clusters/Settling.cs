@@ -5,6 +5,7 @@ using Firecloud.Client.Backup;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
 
 namespace Firecloud.TestSupport.Clusters;
 
@@ -39,13 +40,11 @@ internal static class Settling
         );
 
     // Returns null if the store has failed. Tombstones are omitted, because a replica without the key may never copy one.
-    private static Task<(Key, RecordVersion)[]?> ListValuesAsync(InProcessCluster cluster, int node)
+    private static async Task<(Key, RecordVersion)[]?> ListValuesAsync(InProcessCluster cluster, int node)
     {
-        var completion = new TaskCompletionSource<(Key, RecordVersion)[]?>(TaskCreationOptions.RunContinuationsAsynchronously);
-        (Key, RecordVersion)[]? values = null;
-        var query = new StoreQuery(store => values = ListValues(store), IsBulk: false, _ => completion.SetResult(values));
-        cluster.System(node).ActorSelection("/user/firecloud/replica").Tell(query, ActorRefs.NoSender);
-        return completion.Task.WaitAsync(Polling.Timeout);
+        var query = new ValuesQuery();
+        await cluster.System(node).ActorSelection("/user/firecloud/replica").Ask<StoreQueryCompleted>(query, Polling.Timeout);
+        return query.Values;
     }
 
     private static (Key, RecordVersion)[] ListValues(IRecordStore store) =>
@@ -66,5 +65,12 @@ internal static class Settling
             async () => (await reader.GetStatisticsAsync(default)).IsCurrent,
             "A key is still locked, or the replicas differ."
         );
+    }
+
+    private sealed class ValuesQuery : StoreQuery
+    {
+        public (Key, RecordVersion)[]? Values { get; private set; }
+
+        protected override void Read(IOpenStore store) => Values = ListValues(store);
     }
 }
