@@ -485,6 +485,8 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         if (Membership is not null)
         {
             Membership.SetLinks(view, suspected);
+            if (_hints is not null)
+                OnMembershipViewChanged(Membership.View!); // Draw new hints even if the view has not changed.
             return;
         }
         var demoted = simulation.Options.InjectsDemotions ? suspected : [];
