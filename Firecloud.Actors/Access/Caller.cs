@@ -98,13 +98,13 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
                 : GetKeyOrLockName(request.Key.Bytes)
         ) ?? (FindForbiddenKey(request) is { } key ? DescribeKeyDenial(GetKeyOrLockName(key)) : null);
 
-    /// <summary>Returns the first key of a snapshot read or a commit that is outside the caller's prefixes, or null.</summary>
+    /// <summary>Returns the first key of an atomic read or a commit that is outside the caller's prefixes, or null.</summary>
     /// <remarks>Nodes apply the writes of a commit with full rights, so a forged commit could change other users' keys.</remarks>
     public byte[]? FindForbiddenKey(Request request)
     {
         if (Principal.Prefixes.Count == 0)
             return null;
-        foreach (var key in request.Operation.SnapshotKeys ?? [])
+        foreach (var key in request.Operation.AtomicReadKeys ?? [])
         {
             if (!Principal.CanSeeKey(DatabaseKeys.ToName(key.Bytes)))
                 return key.Bytes;

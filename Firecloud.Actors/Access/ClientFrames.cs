@@ -17,8 +17,8 @@ internal enum ClientService
 /// <summary>Defines which frames a .NET client may send, and their sizes.</summary>
 internal static class ClientFrames
 {
-    // Covers Akka's envelope, a batch of small requests, and the keys of a snapshot read.
-    private const int OverheadBytes = 2 * SnapshotRead.MaxBytes;
+    // Covers Akka's envelope, a batch of small requests, and the keys of an atomic read.
+    private const int OverheadBytes = 2 * AtomicRead.MaxBytes;
 
     // Covers the frame and its entry in a mailbox.
     private const int BytesPerFrame = 512;

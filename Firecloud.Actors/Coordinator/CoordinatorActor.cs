@@ -282,7 +282,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private void RecordUse(Key key, Operation operation)
     {
-        foreach (var used in operation.SnapshotKeys ?? new ReadOnlySpan<Key>(in key))
+        foreach (var used in operation.AtomicReadKeys ?? new ReadOnlySpan<Key>(in key))
             _node.Recency?.OnRequest(used, _lastActivityMs);
     }
 

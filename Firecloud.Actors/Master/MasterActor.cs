@@ -26,7 +26,7 @@
 //   PendingRequest       the local coordinator           OperationCompleted, with the result of a quorum read or write
 //   PauseForEpoch        the local coordinator           PausedForEpoch, when the writes in flight have completed
 //   ConfigurationUpdate  every member                    ConfigurationInstalled, from this node only
-//   RangePageRequest     the replicas                    RangePage with the records to copy
+//   RangeSliceRequest     the replicas                    RangeSlice with the records to copy
 //   Ingest               the replicas of another cell    IngestAck
 //   MapUpdate            master actors of other cells    MapUpdate
 using Akka.Actor;
@@ -114,8 +114,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             case MembershipChangeRunner.OperationCompleted completed:
                 _changes.OnOperationCompleted(completed);
                 break;
-            case RangePage page:
-                _changes.OnPage(page);
+            case RangeSlice slice:
+                _changes.OnSlice(slice);
                 break;
             case MembershipViewChanged view:
                 OnMembershipViewChanged(view);
@@ -166,8 +166,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 if (_authorizer.AuthorizeCommand(_node, Sender, frame, message) is { } command)
                     OnAdminCommand(command, _node.Encode);
                 break;
-            case RangePage page:
-                _changes.OnPage(page);
+            case RangeSlice slice:
+                _changes.OnSlice(slice);
                 break;
             case IngestAck ack:
                 _changes.OnIngestAck(ack);

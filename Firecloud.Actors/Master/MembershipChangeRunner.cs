@@ -1,4 +1,4 @@
-// This class hosts the Reconfigurator state machine and delivers its output. Reads and writes go to the local gateway, and page
+// This class hosts the Reconfigurator state machine and delivers its output. Reads and writes go to the local gateway, and slice
 // requests go to the replicas. Each committed configuration is broadcast to all members.
 using Akka.Actor;
 using Firecloud.Actors.Runtime;
@@ -115,10 +115,10 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
         SendPending();
     }
 
-    /// <summary>Handles a page of records that a member returned for re-replication.</summary>
-    public void OnPage(RangePage page)
+    /// <summary>Handles a slice of records that a member returned for re-replication.</summary>
+    public void OnSlice(RangeSlice slice)
     {
-        _reconfigurator.OnPage(page);
+        _reconfigurator.OnSlice(slice);
         SendPending();
     }
 
@@ -243,9 +243,9 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
         }
         if (_reconfigurator.ReReplication is { } reReplication)
         {
-            foreach (var (member, request) in reReplication.PageRequests)
+            foreach (var (member, request) in reReplication.SliceRequests)
                 _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), self);
-            reReplication.PageRequests.Clear();
+            reReplication.SliceRequests.Clear();
         }
         if (_reconfigurator.ReReplication?.Ingests is { } ingests)
         {

@@ -380,10 +380,10 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <summary>
     /// Sets the function that lists this node's pub/sub subscriptions for other members. If it is null, none are reported.
     /// </summary>
-    internal void SetSubscriptions(Func<SubscriptionQuery, SubscriptionPage>? report) => _context.Subscriptions = report;
+    internal void SetSubscriptions(Func<SubscriptionQuery, SubscriptionResult>? report) => _context.Subscriptions = report;
 
     /// <summary>Queries all other members, in every cell, for their pub/sub subscriptions.</summary>
-    internal Task<List<SubscriptionPage>> SurveyAsync(SubscriptionSurvey survey, CancellationToken cancellationToken)
+    internal Task<List<SubscriptionResult>> SurveyAsync(SubscriptionSurvey survey, CancellationToken cancellationToken)
     {
         _context.Peers[_context.Self].PubSub.Tell(survey, ActorRefs.NoSender);
         return survey.Completion.Task.WaitAsync(cancellationToken);

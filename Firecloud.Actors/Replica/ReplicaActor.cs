@@ -12,9 +12,9 @@
 // write passes through Dispatch, OnFlush and SyncThenSend. The other messages are:
 //
 //   Receives                        From                               Sends
-//   RangePageRequest                RangeActor, MasterActor, replicas  RangePage
+//   RangeSliceRequest                RangeActor, MasterActor, replicas  RangeSlice
 //   ChangesRequest                  WatchActor                         ChangesResponse
-//   RangePage                       replicas                           the next RangePageRequest of a recovery or a repair
+//   RangeSlice                       replicas                           the next RangeSliceRequest of a recovery or a repair
 //   TreeRequest, VersionsRequest,   other replicas (anti-entropy)      the matching response
 //     RecordsRequest
 //   TreeResponse, VersionsResponse, other replicas (anti-entropy)      the next request
@@ -171,13 +171,13 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             case SyncCompleted synced:
                 OnSyncCompleted(synced);
                 break;
-            case RangePageRequest local:
-                _replica.OnRangePageRequest(local);
+            case RangeSliceRequest local:
+                _replica.OnRangeSliceRequest(local);
                 break;
             case ChangesRequest local:
                 _replica.OnChangesRequest(local);
                 break;
-            case RefreshResponse or RangePage or AgreementRequest:
+            case RefreshResponse or RangeSlice or AgreementRequest:
                 _replica.TryHandle(message);
                 break;
             case StoreQuery query:
@@ -227,15 +227,15 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         frame.Release();
     }
 
-    // Returns true if a repair request (a Merkle tree comparison or a page request) must be ignored, because earlier data is
-    // still queued for the requester. A response would cause that data to be sent twice. Page requests from a recovering member
+    // Returns true if a repair request (a Merkle tree comparison or a slice request) must be ignored, because earlier data is
+    // still queued for the requester. A response would cause that data to be sent twice. Slice requests from a recovering member
     // are always served, so that it can vote again soon.
     private bool IsPrematureRepair(object message) =>
         message switch
         {
             TreeRequest tree => _node.Peers[tree.From].IsCongested(),
-            RangePageRequest { Reader: PageReader.Replica } page => _voting.Contains(page.From)
-                && _node.Peers[page.From].IsSendingLargeFrame(),
+            RangeSliceRequest { Reader: SliceReader.Replica } slice => _voting.Contains(slice.From)
+                && _node.Peers[slice.From].IsSendingLargeFrame(),
             _ => false,
         };
 
@@ -461,7 +461,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         // Requests would accumulate without a limit while a read blocks this actor. Their senders retransmit them.
         var reads = _node.Reads;
         BlockingActorMailbox.SetFilters(Context, CanRunWithoutDiskAccess, message =>
-            reads.IsStalled && (message is Frame or ReplicaRequest or RangePageRequest or ChangesRequest)
+            reads.IsStalled && (message is Frame or ReplicaRequest or RangeSliceRequest or ChangesRequest)
         );
         _diskSpace.Check();
         var self = Self;

@@ -88,7 +88,7 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time, lo
     public volatile MessageDelivery? Subscribers;
 
     /// <summary>A function that lists this node's pub/sub subscriptions, or null if there is none.</summary>
-    public volatile Func<SubscriptionQuery, SubscriptionPage>? Subscriptions;
+    public volatile Func<SubscriptionQuery, SubscriptionResult>? Subscriptions;
 
     /// <summary>The latest view for Redis clients and load balancers.</summary>
     public volatile ServiceView Service = new() { Outage = "The node is starting.", OutageSinceMs = time.MonotonicMs() };
@@ -352,7 +352,7 @@ internal sealed class NodeContext
     /// Gets or sets the function that lists this node's pub/sub subscriptions for other members. If it is null, none are
     /// reported.
     /// </summary>
-    public Func<SubscriptionQuery, SubscriptionPage>? Subscriptions
+    public Func<SubscriptionQuery, SubscriptionResult>? Subscriptions
     {
         get => _shared.Subscriptions;
         set => _shared.Subscriptions = value;
@@ -413,7 +413,7 @@ internal sealed class NodeContext
     // Allow later frames to overtake the messages that can contain a large commit. Gateway requests can also contain one, but
     // must stay in order, because a coordinator drops a batch of requests that arrives out of order.
     private static bool MayBeOvertaken(object message) =>
-        message is ReplicaRequest or ReplicaResponse or RecordsResponse or RangePage;
+        message is ReplicaRequest or ReplicaResponse or RecordsResponse or RangeSlice;
 
     /// <summary>
     /// Encodes a message without a cluster ID, so that any node can decode it regardless of the cluster that it belongs to.

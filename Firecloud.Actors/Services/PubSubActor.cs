@@ -199,7 +199,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         var report = new SubscriptionReport(
             _node.Self,
             query.Nonce,
-            _node.Subscriptions?.Invoke(query) ?? SubscriptionPage.Empty
+            _node.Subscriptions?.Invoke(query) ?? SubscriptionResult.Empty
         );
         var frame = cell == _router.Home ? _node.Encode(report) : _node.EncodeWithoutClusterId(report);
         FrameFastPath.For(Context.System).Wrap(Sender).Tell(frame, Self);

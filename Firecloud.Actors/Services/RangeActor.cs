@@ -1,10 +1,10 @@
 // The range actor reads ranges of keys from a quorum of replicas and from other cells. Every member runs one.
 //
 //   Receives                From                        Sends
-//   RangeRequest            a client                    RangePageRequest to replicas, CellRangeRequest to other cells
+//   RangeRequest            a client                    RangeSliceRequest to replicas, CellRangeRequest to other cells
 //   LocalRangeRequest       a server, SlotCleanerActor  as for RangeRequest
-//   CellRangeRequest        RangeActor of another cell  RangePageRequest to replicas
-//   RangePage               the replicas                the response, or PendingRequest for the keys that need a get
+//   CellRangeRequest        RangeActor of another cell  RangeSliceRequest to replicas
+//   RangeSlice               the replicas                the response, or PendingRequest for the keys that need a get
 //   GetCompleted            the local coordinator       the response
 //   CellRangeResponse       RangeActor of another cell  the response
 //   MembershipViewChanged   NodeActor                   the requests that must go to other members
@@ -90,8 +90,8 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
             case LocalRangeRequest local:
                 _reader.OnRequest(local.Request, local.Scope, new ReplyTarget(local), local.Flow, now);
                 break;
-            case RangePage page:
-                _reader.OnPage(page, now, _node.ClusterTime.EarliestMs);
+            case RangeSlice slice:
+                _reader.OnSlice(slice, now, _node.ClusterTime.EarliestMs);
                 break;
             case Frame frame:
                 OnFrame(frame, now);
@@ -129,11 +129,11 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     {
         if (
             !_node.TryDecode(frame, out var message)
-            || message is not (RangePage or RangeRequest or CellRangeRequest or CellRangeResponse)
+            || message is not (RangeSlice or RangeRequest or CellRangeRequest or CellRangeResponse)
         )
             _node.Counters.CountBadFrame();
-        else if (message is RangePage page)
-            _reader.OnPage(page, now, _node.ClusterTime.EarliestMs);
+        else if (message is RangeSlice slice)
+            _reader.OnSlice(slice, now, _node.ClusterTime.EarliestMs);
         else if (message is CellRangeRequest request)
             _reader.OnCellRequest(request, new ReplyTarget(Sender), new Flow(request.Principal), now);
         else if (message is CellRangeResponse response)
@@ -187,9 +187,9 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
 
     private void SendOutput()
     {
-        foreach (var (member, request) in _reader.PageRequests)
+        foreach (var (member, request) in _reader.SliceRequests)
             _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), Self);
-        _reader.PageRequests.Clear();
+        _reader.SliceRequests.Clear();
         if (_reader.Gets.Count > 0)
         {
             var self = Self;

@@ -67,7 +67,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     /// <param name="priority">The priority to inherit if this transaction retries an earlier one, and otherwise null.</param>
     /// <param name="filter">The filter for the reads, or null to keep all values.</param>
     /// <param name="mayLock">False if a server runs the transaction for a user who may only read. No key is then locked.</param>
-    /// <param name="needsSnapshot">False if <paramref name="evaluate"/> may see a state that fails the validation.</param>
+    /// <param name="needsValidatedReads">False if <paramref name="evaluate"/> may see a state that fails the validation.</param>
     /// <returns>A result that is done, refused or unknown for the transaction as a whole.</returns>
     public Task<OperationResult> RunAsync(
         TransactionKey[] keys,
@@ -78,13 +78,13 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         long? priority = null,
         ReadFilter? filter = null,
         bool mayLock = true,
-        bool needsSnapshot = true
+        bool needsValidatedReads = true
     )
     {
         var transaction = new Transaction(Context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority())
         {
             MayLockReads = mayLock && !connection.Rights.IsReadOnly,
-            NeedsSnapshot = needsSnapshot,
+            NeedsValidatedReads = needsValidatedReads,
         };
         var result = new TaskCompletionSource<OperationResult>(TaskCreationOptions.RunContinuationsAsynchronously);
         _ = RunAsync(transaction, evaluate, flow ?? LocalFlow, filter, result, cancellationToken);
@@ -126,11 +126,11 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     }
 
     /// <summary>
-    /// Creates a <see cref="SnapshotRead"/> for several keys. Returns null if a snapshot read cannot be used for these keys.
+    /// Creates an <see cref="AtomicRead"/> for several keys. Returns null if an atomic read cannot be used for these keys.
     /// </summary>
-    public Operation? TryCreateSnapshotRead(Key[] keys) =>
+    public Operation? TryCreateAtomicRead(Key[] keys) =>
         keys.Length > 1 && connection.Store.Limits is not null && keys.All(key => Validate(key, mayWrite: false) is null)
-            ? SnapshotRead.TryCreate(keys, Context.MultiCellMap)
+            ? AtomicRead.TryCreate(keys, Context.MultiCellMap)
             : null;
 
     private async Task RunAsync(
@@ -201,9 +201,9 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                 if (cancellationToken.IsCancellationRequested)
                     transaction.Abort(FailureResults.Cancelled);
             }
-            catch (FirecloudRefusedException) when (!transaction.NeedsSnapshot && !transaction.Attempt!.IsValidated)
+            catch (FirecloudRefusedException) when (!transaction.NeedsValidatedReads && !transaction.Attempt!.IsValidated)
             {
-                transaction.Attempt.FailAndRequireSnapshot();
+                transaction.Attempt.FailAndRequireValidatedReads();
             }
             catch (Exception e)
             {

@@ -21,13 +21,13 @@ internal static class Batches
         store.ThrowIfClosed();
         var all = keys.Select(key => key.Copy()).ToArray();
         var areValid = Array.TrueForAll(all, key => key.ValidationError is null);
-        if (areValid && store.Transactions.TryCreateSnapshotRead(Array.ConvertAll(all, key => new Key(key.Bytes))) is { } read)
+        if (areValid && store.Transactions.TryCreateAtomicRead(Array.ConvertAll(all, key => new Key(key.Bytes))) is { } read)
         {
             var snapshot = await store.RunAsync(all[0], read, store.Timeout, cancellationToken).ConfigureAwait(false);
-            if (!SnapshotRead.IsDeclined(snapshot))
+            if (!AtomicRead.IsDeclined(snapshot))
                 return ResultConverter.GetException(snapshot, cancellationToken) is { } failure
                     ? throw failure
-                    : [.. all.Select((_, i) => ResultConverter.ToEntry(SnapshotRead.GetResult(snapshot, i)))];
+                    : [.. all.Select((_, i) => ResultConverter.ToEntry(AtomicRead.GetResult(snapshot, i)))];
         }
         var results = await RunAsync(store, all.Select(k => (k, ClientOperations.Get)), cancellationToken).ConfigureAwait(false);
         return results.ConvertAll(ResultConverter.ToEntry);

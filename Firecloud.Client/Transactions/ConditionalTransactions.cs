@@ -67,7 +67,7 @@ internal static class ConditionalTransactions
                     Evaluate,
                     restrictions?.Filter,
                     restrictions?.MayLock ?? true,
-                    needsSnapshot: false
+                    needsValidatedReads: false
                 )
                 .ConfigureAwait(false);
         return new TxnResult(succeeded, entries);

@@ -36,19 +36,19 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
         ThrowIfFailed(await SendAsync(key, ClientOperations.Get).ConfigureAwait(false));
 
     /// <summary>
-    /// Reads the keys with a single snapshot read, and throws if the read fails. Returns false if the keys must be read in a
+    /// Reads the keys with a single atomic read, and throws if the read fails. Returns false if the keys must be read in a
     /// transaction instead.
     /// </summary>
     public async Task<bool> TryReadAsync(TransactionKey[] keys)
     {
-        if (store.Transactions.TryCreateSnapshotRead(Array.ConvertAll(keys, key => key.Key)) is not { } read)
+        if (store.Transactions.TryCreateAtomicRead(Array.ConvertAll(keys, key => key.Key)) is not { } read)
             return false;
         var snapshot = await SendAsync(keys[0].Key, read).ConfigureAwait(false);
-        if (SnapshotRead.IsDeclined(snapshot))
+        if (AtomicRead.IsDeclined(snapshot))
             return false;
         ThrowIfFailed(snapshot);
         for (var i = 0; i < keys.Length; i++)
-            keys[i].Reset(SnapshotRead.GetResult(snapshot, i));
+            keys[i].Reset(AtomicRead.GetResult(snapshot, i));
         return true;
     }
 
@@ -58,7 +58,7 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
         Func<Transaction, ValueTask> evaluate,
         ReadFilter? filter = null,
         bool mayLock = true,
-        bool needsSnapshot = true
+        bool needsValidatedReads = true
     )
     {
         _kind = Array.Exists(keys, key => key.MayWrite) ? OperationKind.Update : OperationKind.Get;
@@ -74,7 +74,7 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
                     _priority,
                     filter,
                     mayLock,
-                    needsSnapshot
+                    needsValidatedReads
                 )
                 .ConfigureAwait(false)
         );

@@ -69,34 +69,34 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
         var count = 0.0;
         var total = Math.Max(1, snapshot.KeyCount);
         HighestEpoch = snapshot.HighestEpoch;
-        List<(Key Key, Record Record)> page = [];
-        foreach (var round in snapshot.Read((key, record) => page.Add((key, record))))
+        List<(Key Key, Record Record)> slice = [];
+        foreach (var round in snapshot.Read((key, record) => slice.Add((key, record))))
         {
             if (sinceRenewal.ElapsedMilliseconds > RenewalIntervalMs)
             {
                 await SendAsync(snapshot.CreateRound(SnapshotStep.Resume, MaxTimeoutMs), stop).ConfigureAwait(false);
                 sinceRenewal.Restart();
             }
-            // Fetch the next page of records from the replicas while saving the current page.
-            await Task.WhenAll(SendAsync(round, stop), SavePageAsync()).ConfigureAwait(false);
+            // Fetch the next slice of records from the replicas while saving the current slice.
+            await Task.WhenAll(SendAsync(round, stop), SaveSliceAsync()).ConfigureAwait(false);
         }
-        await SavePageAsync().ConfigureAwait(false);
+        await SaveSliceAsync().ConfigureAwait(false);
         return snapshot.Failure;
 
         // Omits keys whose lease has expired, because a restore would restart the lease. The stored expiration time is not
         // conclusive, because a change of shard owner can extend a lease. Each key that looks expired is therefore checked with a
         // get.
-        async Task SavePageAsync()
+        async Task SaveSliceAsync()
         {
-            var overdue = page.Where(each => each.Record.LeaseMs != 0 && IsOverdue(each.Record)).Select(each => each.Key);
+            var overdue = slice.Where(each => each.Record.LeaseMs != 0 && IsOverdue(each.Record)).Select(each => each.Key);
             var leased = await FindExistingAsync([.. overdue]).ConfigureAwait(false);
-            foreach (var (key, record) in page)
+            foreach (var (key, record) in slice)
             {
                 Fraction = ++count / total;
                 if (!IsOverdue(record) || leased.Contains(key))
                     add(BackupRecord.From(key, record));
             }
-            page.Clear();
+            slice.Clear();
         }
 
         bool IsOverdue(Record record) => Rules.Protocol.Expiration.IsExpired(record, snapshot.WallMs);

@@ -113,9 +113,9 @@ public sealed class ReportTests
         var page = Path.Combine(directory.Path, "page.md");
         File.WriteAllText(page, "a\n<!-- x:start -->\nold\n<!-- x:end -->\nb\n");
 
-        new PageSection(page, "x").Write("new\n");
+        new DocumentSection(page, "x").Write("new\n");
 
-        Assert.Throws<SetupException>(() => new PageSection(page, "y").Write("other\n"));
+        Assert.Throws<SetupException>(() => new DocumentSection(page, "y").Write("other\n"));
         Assert.Equal("a\n<!-- x:start -->\nnew\n<!-- x:end -->\nb\n", File.ReadAllText(page));
     }
 

@@ -43,7 +43,7 @@ public sealed class ForgedFrameTests(ITestOutputHelper output)
         var victim = cluster.Client.WithTimeout(Polling.Timeout);
         await victim.PutAsync("large", new byte[MiB]);
         var maxTransactionBytes = (int)(await victim.GetLimitsAsync()).MaxTransactionBytes;
-        var oversized = ForgedFrames.Create(MessageKind.Requests, 49 * MiB).First(f => f.Name == "too many snapshot reads").Frame;
+        var oversized = ForgedFrames.Create(MessageKind.Requests, 49 * MiB).First(f => f.Name == "too many atomic reads").Frame;
         var status = Codec.AnyCluster.Encode(new StatusRequest());
         var largeGets = ForgedFrames.Repeat(1024, new Key("large"), Operation.Get);
         (byte[], int)[] small = [(oversized, 1), .. ForgedFrames.CreateAll(2 * MiB).Select(f => (f.Frame, 2))];

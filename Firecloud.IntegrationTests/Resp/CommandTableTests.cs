@@ -17,7 +17,7 @@ public sealed class CommandTableTests
 
     [Fact]
     public void Commands_document_matches_the_output_generated_from_the_command_table() =>
-        GeneratedPage.AssertCurrent("docs/reference/redis-commands.md", CommandsMarkdown.Print());
+        GeneratedDocument.AssertCurrent("docs/reference/redis-commands.md", CommandsMarkdown.Print());
 
     [Fact]
     public void CommandTable_has_a_complete_specification_for_every_supported_command()

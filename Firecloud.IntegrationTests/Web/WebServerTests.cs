@@ -158,7 +158,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
             {string.Join('\n', rows.Distinct())}
 
             """;
-        GeneratedPage.AssertCurrent("docs/reference/metric-list.md", page);
+        GeneratedDocument.AssertCurrent("docs/reference/metric-list.md", page);
         Assert.Contains("firecloud_votes_reachable{otel_scope_name=\"Firecloud.Node\"} 5", text, StringComparison.Ordinal);
     }
 

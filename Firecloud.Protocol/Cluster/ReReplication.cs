@@ -37,7 +37,7 @@ internal sealed class ReReplication
         var configuration = record.Configuration;
         _placement = configuration.Placement;
         _rules = rules;
-        _stream = new RecordStream(configuration, self, PageReader.Reconfigurator, limits, random, rules)
+        _stream = new RecordStream(configuration, self, SliceReader.Reconfigurator, limits, random, rules)
         {
             SkippedShards = ShardSet.Of([.. Enumerable.Range(0, configuration.Shards).Where(shard => !IsCopied(shard))]),
         };
@@ -51,8 +51,8 @@ internal sealed class ReReplication
         bool IsCopied(int shard) => record.Unsettled.Count > 0 ? configuration.Placement.Stores(shard) : IsSealed(shard);
     }
 
-    /// <summary>Gets the requests for pages of records, which the caller must send to the members' replicas.</summary>
-    public List<(int Member, RangePageRequest Request)> PageRequests => _stream.Requests;
+    /// <summary>Gets the requests for slices of records, which the caller must send to the members' replicas.</summary>
+    public List<(int Member, RangeSliceRequest Request)> SliceRequests => _stream.Requests;
 
     /// <summary>
     /// Gets the component that sends moving records directly to the target cell, or null if none can be sent directly. The caller
@@ -72,7 +72,7 @@ internal sealed class ReReplication
     /// <inheritdoc cref="RecordStream.Progress"/>
     public double Progress => _stream.Progress;
 
-    /// <summary>Updates which members are asked for pages of records, and repeats the requests that are overdue.</summary>
+    /// <summary>Updates which members are asked for slices of records, and repeats the requests that are overdue.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     /// <param name="activeMembers">The reachable voting members.</param>
     public void OnTick(long nowMs, MemberSet activeMembers)
@@ -82,9 +82,9 @@ internal sealed class ReReplication
         Advance();
     }
 
-    public void OnPage(RangePage page)
+    public void OnSlice(RangeSlice slice)
     {
-        _stream.OnPage(page);
+        _stream.OnSlice(slice);
         Advance();
     }
 

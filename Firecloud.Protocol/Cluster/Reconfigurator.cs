@@ -69,8 +69,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     /// <summary>Gets the requests that the hosting actor must submit to the local gateway.</summary>
     public List<PendingRequest> Requests { get; } = [];
 
-    /// <summary>Gets the requests for pages of records, which the hosting actor must send to the members' replicas.</summary>
-    public IReadOnlyList<(int Member, RangePageRequest Request)> PageRequests => ReReplication?.PageRequests ?? [];
+    /// <summary>Gets the requests for slices of records, which the hosting actor must send to the members' replicas.</summary>
+    public IReadOnlyList<(int Member, RangeSliceRequest Request)> SliceRequests => ReReplication?.SliceRequests ?? [];
 
     /// <summary>
     /// Gets the newest committed configuration record that the local node has not installed yet, or null if there is none.
@@ -178,12 +178,12 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         return PendingUpdate;
     }
 
-    /// <summary>Passes a replica's page of records to the running re-replication.</summary>
-    public void OnPage(RangePage page)
+    /// <summary>Passes a replica's slice of records to the running re-replication.</summary>
+    public void OnSlice(RangeSlice slice)
     {
         if (_reReplication is null)
             return;
-        _reReplication.OnPage(page);
+        _reReplication.OnSlice(slice);
         CollectRequests(_reReplication);
     }
 

@@ -571,8 +571,8 @@ internal sealed class Coordinator
             {
                 if (origin is RemoteRequest remote)
                     ReplyOrForward(remote, reply);
-                else if (origin is SnapshotAttempt snapshot)
-                    Proposer.Resume(snapshot, reply);
+                else if (origin is AtomicReadAttempt atomicRead)
+                    Proposer.Resume(atomicRead, reply);
                 else
                     Gateway.OnReply(_self, reply);
             }

@@ -127,12 +127,12 @@ internal sealed class Proposer
     }
 
     /// <summary>
-    /// Delivers the reply for one key to a waiting snapshot read, and resumes the read if it is ready. The snapshot read may have
+    /// Delivers the reply for one key to a waiting atomic read, and resumes the read if it is ready. The atomic read may have
     /// started in an earlier epoch.
     /// </summary>
-    public void Resume(SnapshotAttempt snapshot, Reply reply)
+    public void Resume(AtomicReadAttempt atomicRead, Reply reply)
     {
-        if (snapshot.OnReply(reply) is not var (request, origin, _))
+        if (atomicRead.OnReply(reply) is not var (request, origin, _))
             return;
         // If this node no longer owns the commit log, redirect the client instead of taking ownership back. The retry then passes
         // admission control, which limits how often a client can trigger an ownership change.

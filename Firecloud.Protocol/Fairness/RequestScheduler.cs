@@ -237,9 +237,9 @@ internal sealed class RequestScheduler<T>(
     {
         var operation = request.Operation;
         var bytes = operation.SizeInBytes + request.Key.Length;
-        if (operation.SnapshotKeys is { } keys)
+        if (operation.AtomicReadKeys is { } keys)
         {
-            bytes += largeValues is null ? 0 : Math.Min(keys.Sum(key => (long)largeValues.Get(key)), SnapshotRead.MaxBytes);
+            bytes += largeValues is null ? 0 : Math.Min(keys.Sum(key => (long)largeValues.Get(key)), AtomicRead.MaxBytes);
         }
         else if (!operation.IsBlind)
         {

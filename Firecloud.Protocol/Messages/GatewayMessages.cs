@@ -60,7 +60,7 @@ internal sealed record Request(
     public bool IsDenied { get; init; }
 
     /// <summary>
-    /// Gets the first key of a denied snapshot read or commit that is outside the sender's rights, or null. This property is not
+    /// Gets the first key of a denied atomic read or commit that is outside the sender's rights, or null. This property is not
     /// serialized.
     /// </summary>
     public byte[]? ForbiddenKey
@@ -70,10 +70,10 @@ internal sealed record Request(
     }
 
     /// <summary>
-    /// Gets the number of times that the owner has retried this snapshot read because a key was not ready. This property is not
+    /// Gets the number of times that the owner has retried this atomic read because a key was not ready. This property is not
     /// serialized.
     /// </summary>
-    public int SnapshotWaits { get; init; }
+    public int AtomicReadWaits { get; init; }
 
     /// <summary>Returns the commit that the request writes to a commit slot, or null. The result is cached.</summary>
     public CommitRecord? DecodeCommit()

@@ -93,15 +93,15 @@ internal sealed record SubscriptionQuery(ulong Nonce, SubscriptionQueryKind Kind
 /// <summary>The response to a <see cref="SubscriptionQuery"/>.</summary>
 /// <param name="From">The index of the responding member.</param>
 /// <param name="Nonce">The nonce of the query.</param>
-/// <param name="Page">The result.</param>
-internal sealed record SubscriptionReport(int From, ulong Nonce, SubscriptionPage Page);
+/// <param name="Result">The result.</param>
+internal sealed record SubscriptionReport(int From, ulong Nonce, SubscriptionResult Result);
 
 /// <summary>The result of a <see cref="SubscriptionQuery"/> at one node.</summary>
 /// <param name="Counts">The number of subscribers of each channel of the query. Missing numbers are 0.</param>
 /// <param name="Names">The first names of the query's interval, in byte order.</param>
 /// <param name="HasMore">True if further names of the interval follow.</param>
-internal sealed record SubscriptionPage(IReadOnlyList<int> Counts, IReadOnlyList<byte[]> Names, bool HasMore)
+internal sealed record SubscriptionResult(IReadOnlyList<int> Counts, IReadOnlyList<byte[]> Names, bool HasMore)
 {
     /// <summary>Gets the result at a node without subscribers.</summary>
-    public static SubscriptionPage Empty { get; } = new([], [], false);
+    public static SubscriptionResult Empty { get; } = new([], [], false);
 }

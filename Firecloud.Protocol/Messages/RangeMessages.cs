@@ -1,5 +1,5 @@
 // Messages for reading a range of keys (see range reads in docs/internals/protocol.md). A client sends a
-// RangeRequest to any node. That node sends RangePageRequests to a quorum of replicas and merges their pages.
+// RangeRequest to any node. That node sends RangeSliceRequests to a quorum of replicas and merges their slices.
 using System.IO.Hashing;
 using Firecloud.Protocol.Model;
 
@@ -84,7 +84,7 @@ internal sealed record RangeResponse(IReadOnlyList<RangeEntry> Entries, KeyInter
 }
 
 /// <summary>Describes the cells that have served a range read. Together, these cells store every shard.</summary>
-/// <param name="LowestEpoch">The lowest epoch in which a quorum of a cell returned its pages.</param>
+/// <param name="LowestEpoch">The lowest epoch in which a quorum of a cell returned its slices.</param>
 /// <param name="HighestEpoch">The highest such epoch. No write that completed before the read has a higher epoch.</param>
 /// <param name="Keys">The sum of <see cref="KeyTotals.Keys"/> over one replica per cell.</param>
 /// <param name="Expiring">The sum of <see cref="KeyTotals.Expiring"/> over the same replicas.</param>
@@ -136,52 +136,52 @@ internal readonly record struct RangeEntry(
 /// <param name="Interval">The keys to read.</param>
 /// <param name="IsReverse">True to read in descending order.</param>
 /// <param name="MaxRecords">The maximum number of records to return, including tombstones.</param>
-/// <param name="Content">Whether the page includes the values.</param>
-internal sealed record RangePageRequest(
+/// <param name="Content">Whether the slice includes the values.</param>
+internal sealed record RangeSliceRequest(
     int From,
     ulong Nonce,
     KeyInterval Interval,
     bool IsReverse,
     int MaxRecords,
-    RangePageContent Content
+    RangeSliceContent Content
 )
 {
     /// <summary>Gets a value indicating whether keys and bounds are ordered by hash bucket (<see cref="LeafOrder"/>).</summary>
     public bool InLeafOrder { get; init; }
 
-    /// <summary>Gets the component that receives the requested page of records.</summary>
-    public PageReader Reader { get; init; } = PageReader.Client;
+    /// <summary>Gets the component that receives the requested slice of records.</summary>
+    public SliceReader Reader { get; init; } = SliceReader.Client;
 
-    /// <summary>Gets the shards whose records count towards the limits of the page, but are omitted from it.</summary>
+    /// <summary>Gets the shards whose records count towards the limits of the slice, but are omitted from it.</summary>
     public ShardSet SkippedShards { get; init; }
 
     /// <summary>
-    /// Gets the <see cref="RangePage.Hash"/> of the records that the reader already has from another replica, or null. A replica
+    /// Gets the <see cref="RangeSlice.Hash"/> of the records that the reader already has from another replica, or null. A replica
     /// with identical records omits them.
     /// </summary>
     public UInt128? LeadHash { get; init; }
 
-    /// <summary>Gets the number of further pages that the replica sends without a request, up to three.</summary>
-    public int FollowingPages { get; init; }
+    /// <summary>Gets the number of further slices that the replica sends without a request, up to three.</summary>
+    public int FollowingSlices { get; init; }
 
-    /// <summary>Returns the implied request for the page after the given one, or null if no page follows.</summary>
+    /// <summary>Returns the implied request for the slice after the given one, or null if no slice follows.</summary>
     /// <remarks>
-    /// The nonce depends on the key at which the page ends. The reader therefore never combines the pages of two responses that
+    /// The nonce depends on the key at which the slice ends. The reader therefore never combines the slices of two responses that
     /// divide the keys differently, which could leave a gap.
     /// </remarks>
-    public RangePageRequest? GetFollowing(RangePage page) =>
-        FollowingPages > 0 && page.End is { } end && Interval.After(end.Span, IsReverse) is { } rest
+    public RangeSliceRequest? GetFollowing(RangeSlice slice) =>
+        FollowingSlices > 0 && slice.End is { } end && Interval.After(end.Span, IsReverse) is { } rest
             ? this with
             {
                 Nonce = XxHash3.HashToUInt64(end.Span, (long)Nonce),
                 Interval = rest,
-                FollowingPages = FollowingPages - 1,
+                FollowingSlices = FollowingSlices - 1,
             }
             : null;
 }
 
-/// <summary>The component that requests a page of records. Replicas throttle all readers except <see cref="Client"/>.</summary>
-internal enum PageReader : byte
+/// <summary>The component that requests a slice of records. Replicas throttle all readers except <see cref="Client"/>.</summary>
+internal enum SliceReader : byte
 {
     /// <summary>The range read of a client.</summary>
     Client = 1,
@@ -196,19 +196,19 @@ internal enum PageReader : byte
     Reconfigurator = 4,
 }
 
-/// <summary>Specifies what a replica includes in a <see cref="RangePage"/>.</summary>
-internal enum RangePageContent : byte
+/// <summary>Specifies what a replica includes in a <see cref="RangeSlice"/>.</summary>
+internal enum RangeSliceContent : byte
 {
-    /// <summary>The page contains no values.</summary>
+    /// <summary>The slice contains no values.</summary>
     Keys = 1,
 
-    /// <summary>The page contains the values.</summary>
+    /// <summary>The slice contains the values.</summary>
     Values = 2,
 
-    /// <summary>The page contains no values, but ends at the same key as a page with values.</summary>
-    KeysOfValuePage = 3,
+    /// <summary>The slice contains no values, but ends at the same key as a slice with values.</summary>
+    KeysOfValueSlice = 3,
 
-    /// <summary>The page contains whole records and their hash, for streaming.</summary>
+    /// <summary>The slice contains whole records and their hash, for streaming.</summary>
     Records = 4,
 }
 
@@ -218,17 +218,17 @@ internal enum RangePageContent : byte
 /// <param name="Nonce">The nonce of the request.</param>
 /// <param name="CrashVector">The responder's crash vector.</param>
 /// <param name="Entries">The records in the requested order, including tombstones.</param>
-/// <param name="HasMore">True if the page covers the interval only up to <see cref="End"/>.</param>
-internal sealed record RangePage(
+/// <param name="HasMore">True if the slice covers the interval only up to <see cref="End"/>.</param>
+internal sealed record RangeSlice(
     int From,
     uint Epoch,
     ulong Nonce,
     CrashVector CrashVector,
-    IReadOnlyList<PageEntry> Entries,
+    IReadOnlyList<SliceEntry> Entries,
     bool HasMore
 )
 {
-    /// <summary>Gets the key counts of the responder's store at the time the page was read.</summary>
+    /// <summary>Gets the key counts of the responder's store at the time the slice was read.</summary>
     public KeyTotals Totals { get; init; }
 
     /// <inheritdoc cref="ReplicaResponse.GapNumber"/>
@@ -241,7 +241,7 @@ internal sealed record RangePage(
     public bool IsErasing { get; init; }
 
     /// <summary>
-    /// Gets the number of the store's records, including tombstones and reserved keys. Set only in a page of whole records.
+    /// Gets the number of the store's records, including tombstones and reserved keys. Set only in a slice of whole records.
     /// </summary>
     public long StoredRecords { get; init; }
 
@@ -251,17 +251,17 @@ internal sealed record RangePage(
     /// <summary>Gets a value indicating whether the entries are omitted because the reader already has them.</summary>
     public bool IsSame { get; init; }
 
-    /// <summary>Gets the number of examined records that belong to <see cref="RangePageRequest.SkippedShards"/>.</summary>
+    /// <summary>Gets the number of examined records that belong to <see cref="RangeSliceRequest.SkippedShards"/>.</summary>
     public int SkippedRecords { get; init; }
 
     /// <summary>Gets the last examined key if it was skipped, otherwise null.</summary>
     public Key? LastSkipped { get; init; }
 
-    /// <summary>Gets the last key that the page covers, or null if it covers the whole interval.</summary>
+    /// <summary>Gets the last key that the slice covers, or null if it covers the whole interval.</summary>
     public Key? End => !HasMore ? null : LastSkipped ?? (Entries is [.., var last] ? last.Key : null);
 }
 
-/// <summary>The record of one key in a <see cref="RangePage"/>.</summary>
+/// <summary>The record of one key in a <see cref="RangeSlice"/>.</summary>
 /// <param name="Key">The key of the record.</param>
 /// <param name="Version">The version of the record.</param>
 /// <param name="Modified">
@@ -275,7 +275,7 @@ internal sealed record RangePage(
 /// <param name="ExpiresAt">The expiration time of the value in Unix milliseconds, or 0 if the value never expires.</param>
 /// <param name="Value">The value, or null if the record is a tombstone or values were not requested.</param>
 // This type is a class, because as a struct, an array of 1,024 entries would be allocated on the large object heap.
-internal sealed record PageEntry(
+internal sealed record SliceEntry(
     Key Key,
     RecordVersion Version,
     RecordVersion Modified,
@@ -291,11 +291,11 @@ internal sealed record PageEntry(
     /// <summary>Gets the data type of the value, which is known even if the value was not requested.</summary>
     public ValueKind ValueKind { get; init; }
 
-    /// <summary>Gets the whole record if <see cref="RangePageContent.Records"/> was requested, otherwise null.</summary>
+    /// <summary>Gets the whole record if <see cref="RangeSliceContent.Records"/> was requested, otherwise null.</summary>
     public Record? Record { get; private init; }
 
     /// <summary>Creates an entry that contains a whole record.</summary>
-    public static PageEntry FromRecord(Key key, in StoredRecord stored)
+    public static SliceEntry FromRecord(Key key, in StoredRecord stored)
     {
         var (record, isUnaccepted) = stored;
         return new(key, record.Version, record.Modified, isUnaccepted, record.IsTombstone, record.ExpiresAt, record.Value)

@@ -16,7 +16,7 @@ internal sealed class SubscriptionSurvey(SubscriptionQuery query, HashSet<(CellE
 
     public HashSet<(CellExchange Cell, int Member)> Awaited { get; } = [];
 
-    public List<SubscriptionPage> Pages { get; } = [];
+    public List<SubscriptionResult> Pages { get; } = [];
 
     public long StartedMs { get; set; }
 
@@ -25,7 +25,7 @@ internal sealed class SubscriptionSurvey(SubscriptionQuery query, HashSet<(CellE
     /// <summary>
     /// Gets the task completion source, whose result has one page of subscriptions from each member that responded in time.
     /// </summary>
-    public TaskCompletionSource<List<SubscriptionPage>> Completion { get; } =
+    public TaskCompletionSource<List<SubscriptionResult>> Completion { get; } =
         new(TaskCreationOptions.RunContinuationsAsynchronously);
 }
 
@@ -66,7 +66,7 @@ internal sealed class SubscriptionSurveys(PublishRouter router, ulong firstNonce
     {
         if (!_pending.TryGetValue(report.Nonce, out var survey) || !survey.Awaited.Remove((cell, report.From)))
             return;
-        survey.Pages.Add(report.Page);
+        survey.Pages.Add(report.Result);
         CompleteIfDone(survey);
     }
 

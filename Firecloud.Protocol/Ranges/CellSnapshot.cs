@@ -27,10 +27,10 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
     public bool HasQuorum => ChooseQuorum() is not null;
 
     /// <summary>
-    /// Reads the next page of records from a quorum into the cursor. The caller must send each yielded request and store its
+    /// Reads the next slice of records from a quorum into the cursor. The caller must send each yielded request and store its
     /// responses before it advances the iterator. If the read fails, <see cref="HasQuorum"/> becomes false.
     /// </summary>
-    public IEnumerable<SnapshotRound> ReadPage(Cursor cursor)
+    public IEnumerable<SnapshotRound> ReadSlice(Cursor cursor)
     {
         for (var attempt = 1; attempt <= MaxReadAttempts && ChooseQuorum() is { } quorum; attempt++)
         {
@@ -55,18 +55,18 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
         _members.Clear();
     }
 
-    private static long SizeOf(SnapshotResponse page) =>
-        page.Records.Sum(each => (long)SnapshotServer.SizeOf(each.Key, each.Stored.Record));
+    private static long SizeOf(SnapshotResponse slice) =>
+        slice.Records.Sum(each => (long)SnapshotServer.SizeOf(each.Key, each.Stored.Record));
 
     private static int GetVotes(Configuration configuration, Member member) =>
         configuration.Members.Select((each, slot) => each.HasSameAddress(member) ? configuration.Votes[slot] : 0).Sum();
 
-    // Merges the members' pages by keeping the newest record of each key. The merge stops at the last key that all pages cover.
-    private static void Merge(SnapshotResponse[] pages, Cursor cursor)
+    // Merges the members' slices by keeping the newest record of each key. The merge stops at the last key that all slices cover.
+    private static void Merge(SnapshotResponse[] slices, Cursor cursor)
     {
-        var end = pages.Where(page => page.Last is not null).MinBy(page => page.Last!.Value, Key.ByBytes)?.Last;
+        var end = slices.Where(slice => slice.Last is not null).MinBy(slice => slice.Last!.Value, Key.ByBytes)?.Last;
         var covered = cursor.Unread!.Through(end, isReverse: false);
-        var positions = new int[pages.Length];
+        var positions = new int[slices.Length];
         cursor.Unread = cursor.Unread.After(covered, isReverse: false);
         for (Key? previous = null; TakeFirst() is { } next && covered.Contains(next.Key.Span); previous = next.Key)
         {
@@ -77,15 +77,15 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
         KeyedRecord? TakeFirst()
         {
             var first = -1;
-            for (var i = 0; i < pages.Length; i++)
+            for (var i = 0; i < slices.Length; i++)
             {
-                if (positions[i] < pages[i].Records.Count && (first < 0 || Precedes(Peek(i), Peek(first))))
+                if (positions[i] < slices[i].Records.Count && (first < 0 || Precedes(Peek(i), Peek(first))))
                     first = i;
             }
-            return first < 0 ? null : pages[first].Records[positions[first]++];
+            return first < 0 ? null : slices[first].Records[positions[first]++];
         }
 
-        KeyedRecord Peek(int page) => pages[page].Records[positions[page]];
+        KeyedRecord Peek(int slice) => slices[slice].Records[positions[slice]];
     }
 
     // Orders records by their keys, and the records of one key from the latest to the oldest.

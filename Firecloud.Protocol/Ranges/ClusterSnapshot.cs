@@ -159,7 +159,7 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
         {
             if (Array.FindIndex(cursors, cursor => cursor is { Records.Count: 0, Unread: not null }) is >= 0 and var empty)
             {
-                foreach (var round in cells[empty].ReadPage(cursors[empty]))
+                foreach (var round in cells[empty].ReadSlice(cursors[empty]))
                     yield return round;
                 if (!cells[empty].HasQuorum)
                 {

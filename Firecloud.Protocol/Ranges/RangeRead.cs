@@ -40,7 +40,7 @@ internal sealed class RangeRead(
     private RangeStatistics? _statistics;
     private int _rounds;
     private int _emptyRounds;
-    private int _maxPageRecords = RangePageServer.MaxEntries;
+    private int _maxSliceRecords = RangeSliceServer.MaxEntries;
     private int _requestedRecords;
     private long _bytes;
 
@@ -54,7 +54,7 @@ internal sealed class RangeRead(
 
     public RangeOrder Order => new(request.IsReverse, request.InLeafOrder, shards);
 
-    /// <summary>Gets the operation that reads a key whose value the replicas' pages do not determine.</summary>
+    /// <summary>Gets the operation that reads a key whose value the replicas' slices do not determine.</summary>
     public static Operation KeyRead { get; } = Operation.Get with { ReturnsExpiry = true };
 
     /// <summary>Gets the originating single-cell request, or null if the read covers all cells.</summary>
@@ -71,7 +71,7 @@ internal sealed class RangeRead(
 
     public long DeadlineMs => arrivedMs + request.TimeoutMs;
 
-    /// <summary>Gets or sets the round that is waiting for pages of records from the replicas, or null.</summary>
+    /// <summary>Gets or sets the round that is waiting for slices of records from the replicas, or null.</summary>
     public RangeRound? Round { get; set; }
 
     /// <summary>Gets or sets a value indicating whether the read has had to wait for the rounds of other reads.</summary>
@@ -101,23 +101,23 @@ internal sealed class RangeRead(
     public KeyInterval? NullIfExhausted(KeyInterval? unread) =>
         GetFirstPart(unread, request, scope, shards) is null ? null : unread;
 
-    public RangePageRequest CreatePageRequest(int self, ulong nonce)
+    public RangeSliceRequest CreateSliceRequest(int self, ulong nonce)
     {
         // Request only as many records as the response still needs. Request more in each later round, because tombstones have
         // then kept the earlier rounds from reaching the limit.
         var wanted = (long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds - _emptyRounds, 4));
-        var maxRecords = (int)Math.Min(wanted, Math.Min(_maxPageRecords, MaxRecords - _requestedRecords));
-        var content = request.WithValues ? RangePageContent.Values : RangePageContent.Keys;
+        var maxRecords = (int)Math.Min(wanted, Math.Min(_maxSliceRecords, MaxRecords - _requestedRecords));
+        var content = request.WithValues ? RangeSliceContent.Values : RangeSliceContent.Keys;
         var interval = GetFirstPart(_remaining, request, scope, shards)!;
         return new(self, nonce, interval, request.IsReverse, maxRecords, content)
         {
             InLeafOrder = request.InLeafOrder,
-            Reader = request.IsBulk ? PageReader.BulkClient : PageReader.Client,
+            Reader = request.IsBulk ? SliceReader.BulkClient : SliceReader.Client,
         };
     }
 
     /// <summary>
-    /// Processes the keys merged from a quorum's pages. Call <see cref="CompleteRound"/> after the returned keys have been read.
+    /// Processes the keys merged from a quorum's slices. Call <see cref="CompleteRound"/> after the returned keys have been read.
     /// </summary>
     /// <param name="round">The round.</param>
     /// <param name="merged">The result of <see cref="RangeRound.Merge()"/>.</param>
@@ -132,7 +132,7 @@ internal sealed class RangeRead(
             keys.RemoveAll(found => !scope.Contains(found.Key));
         Configuration = round.Configuration;
         _statistics = request.WithStatistics ? round.GetStatistics() : null;
-        // The parts of the scope between the hidden intervals are usually empty, and must not enlarge or displace later pages.
+        // The parts of the scope between the hidden intervals are usually empty, and must not enlarge or displace later slices.
         if (!request.InLeafOrder && keys.Count == 0 && last is null)
             _emptyRounds++;
         else
@@ -155,9 +155,9 @@ internal sealed class RangeRead(
         _remainingAfterMerged = (i < keys.Count ? keys[i - 1].Key : last) is { } key
             ? Order.After(_remaining!, key)
             : _remaining!.After(round.Request.Interval, request.IsReverse);
-        // If the limit on gets was reached, the rest of this page is discarded, so shrink the next page to the size that was
+        // If the limit on gets was reached, the rest of this slice is discarded, so shrink the next slice to the size that was
         // used.
-        _maxPageRecords = gets.Count == MaxGetsPerRound ? i : Math.Min(2 * _maxPageRecords, RangePageServer.MaxEntries);
+        _maxSliceRecords = gets.Count == MaxGetsPerRound ? i : Math.Min(2 * _maxSliceRecords, RangeSliceServer.MaxEntries);
         PendingGets = gets.Count;
         return gets;
     }

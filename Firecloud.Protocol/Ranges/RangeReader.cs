@@ -1,13 +1,13 @@
 // Serves the range reads of one node (see range reads in docs/internals/protocol.md). The class performs no I/O. It is hosted by
 // RangeActor in production and by the simulator.
 //
-// A read proceeds in rounds. Each round merges one page from each member of a quorum, and reads the keys that the pages leave
-// undecided with ordinary gets. Only a few rounds wait for pages at a time, because a replica cannot vote while it reads a page.
-// The principals take turns, so a long scan delays another principal's read by about one page.
+// A read proceeds in rounds. Each round merges one slice from each member of a quorum, and reads the keys that the slices leave
+// undecided with ordinary gets. Only a few rounds wait for slices at a time, because a replica cannot vote while it reads a
+// slice. The principals take turns, so a long scan delays another principal's read by about one slice.
 //
 // If the local cell does not serve every shard in the epoch of a round, the read is passed to CrossCellReader.
 //
-// Pages may be delayed, duplicated or lost.
+// Slices may be delayed, duplicated or lost.
 using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -18,7 +18,7 @@ using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Ranges;
 
-/// <summary>A single-key read that a range read issues when the replicas' pages do not determine the key's value.</summary>
+/// <summary>A single-key read that a range read issues when the replicas' slices do not determine the key's value.</summary>
 /// <param name="Read">The range read.</param>
 /// <param name="Index">The position of the key in the read's latest round.</param>
 /// <param name="Key">The key to read.</param>
@@ -53,7 +53,7 @@ internal sealed class RangeReader(
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly HashSet<RangeRead> _reads = [];
-    private readonly List<RangeRead> _awaitingPages = [];
+    private readonly List<RangeRead> _awaitingSlices = [];
     private readonly FairQuota _quota = new(MaxReads); // Counts the reads in progress, including cross-cell reads.
     private readonly FairQueue<RangeRead> _ready = new(); // The reads that wait for their next round.
     private readonly FairQueue<RangeRead> _readyBulk = new();
@@ -67,7 +67,7 @@ internal sealed class RangeReader(
     private ulong _nonce = (ulong)random.NextInt64();
 
     /// <summary>Gets the requests that the host must send to the members' replicas. The host clears the list.</summary>
-    public List<(int Member, RangePageRequest Request)> PageRequests { get; } = [];
+    public List<(int Member, RangeSliceRequest Request)> SliceRequests { get; } = [];
 
     /// <summary>Gets the single-key reads that the host must execute. The host clears the list.</summary>
     public List<RangeGet> Gets { get; } = [];
@@ -91,7 +91,7 @@ internal sealed class RangeReader(
 
     // A round of a SCAN command blocks new rounds, because its random reads are so expensive that concurrent rounds would leave
     // the replicas no time for other requests.
-    private bool IsAtCapacity => _awaitingPages.Count == MaxRoundsInFlight || _awaitingPages.Exists(r => r.Request.InLeafOrder);
+    private bool IsAtCapacity => _awaitingSlices.Count == MaxRoundsInFlight || _awaitingSlices.Exists(r => r.Request.InLeafOrder);
 
     private bool HasQuorum => _rules.Quorums.IsQuorum(_configuration.Votes, _usable);
 
@@ -119,31 +119,31 @@ internal sealed class RangeReader(
     public void Respond(RangeRead read, RangeResponse response)
     {
         _reads.Remove(read);
-        _awaitingPages.Remove(read);
+        _awaitingSlices.Remove(read);
         _quota.Release(GetClient(read));
         Emit(read, response);
     }
 
-    /// <summary>Handles a page from a replica.</summary>
-    /// <param name="page">The page.</param>
+    /// <summary>Handles a slice from a replica.</summary>
+    /// <param name="slice">The slice.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     /// <param name="wallMs">The node's wall-clock time, in Unix milliseconds.</param>
-    public void OnPage(RangePage page, long nowMs, long wallMs)
+    public void OnSlice(RangeSlice slice, long nowMs, long wallMs)
     {
-        if (_awaitingPages.Find(r => r.Round!.Request.Nonce == page.Nonce) is not { Round: { } round } read)
+        if (_awaitingSlices.Find(r => r.Round!.Request.Nonce == slice.Nonce) is not { Round: { } round } read)
             return;
-        if (page.GapNumber != round.GapNumbers[page.From])
+        if (slice.GapNumber != round.GapNumbers[slice.From])
         {
-            // The page may lack a committed write without marking it. Members that respond from now on have that write.
+            // The slice may lack a committed write without marking it. Members that respond from now on have that write.
             _gapNumbers = [.. _gapNumbers];
-            _gapNumbers[page.From] = page.GapNumber;
-            _awaitingPages.Remove(read);
+            _gapNumbers[slice.From] = slice.GapNumber;
+            _awaitingSlices.Remove(read);
             StartRound(read, nowMs);
             return;
         }
-        round.Add(page);
-        if (round.Selected.Contains(page.From))
-            _nearest.RecordLatency(page.From, nowMs - round.StartedMs);
+        round.Add(slice);
+        if (round.Selected.Contains(slice.From))
+            _nearest.RecordLatency(slice.From, nowMs - round.StartedMs);
         if (round.HasQuorum && (round.Consulted - round.Counted).IsEmpty)
             Merge(read, round, nowMs, wallMs);
     }
@@ -163,7 +163,7 @@ internal sealed class RangeReader(
             CompleteRound(get.Read, nowMs);
     }
 
-    /// <summary>Updates which members can serve range page requests.</summary>
+    /// <summary>Updates which members can serve range slice requests.</summary>
     /// <param name="usable">The reachable voting members.</param>
     /// <param name="suspected">The members whose responses are overdue.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
@@ -185,8 +185,8 @@ internal sealed class RangeReader(
         _configuration = next;
         _nearest = new NearestQuorum(next.Votes, self);
         _hasAllKeys = ShardCoverage.IsComplete(next, _rules);
-        List<RangeRead> interrupted = [.. _awaitingPages];
-        _awaitingPages.Clear();
+        List<RangeRead> interrupted = [.. _awaitingSlices];
+        _awaitingSlices.Clear();
         foreach (var read in interrupted)
         {
             read.Round = null;
@@ -195,9 +195,9 @@ internal sealed class RangeReader(
     }
 
     /// <summary>
-    /// Retries overdue page requests, and ends the reads that were canceled, have timed out or cannot reach a quorum.
+    /// Retries overdue slice requests, and ends the reads that were canceled, have timed out or cannot reach a quorum.
     /// </summary>
-    /// <inheritdoc cref="OnPage" path="/param"/>
+    /// <inheritdoc cref="OnSlice" path="/param"/>
     public void OnTick(long nowMs, long wallMs)
     {
         var ended = _reads.Where(r => r.Flow.IsClosed || nowMs >= r.DeadlineMs || HasWaitedForQuorum(r, nowMs)).ToArray();
@@ -213,7 +213,7 @@ internal sealed class RangeReader(
             _ready.RemoveAll(read => !_reads.Contains(read));
             _readyBulk.RemoveAll(read => !_reads.Contains(read));
         }
-        foreach (var read in _awaitingPages.ToArray())
+        foreach (var read in _awaitingSlices.ToArray())
         {
             if (read.Round is not { } round || nowMs < round.RetryAtMs)
                 continue;
@@ -224,7 +224,7 @@ internal sealed class RangeReader(
             }
             round.RetryAtMs = nowMs + Math.Clamp(nowMs - round.StartedMs, RetryIntervalMs, 4 * RetryIntervalMs);
             foreach (var member in _usable - round.Counted)
-                PageRequests.Add((member, round.Request));
+                SliceRequests.Add((member, round.Request));
         }
         StartRounds(nowMs);
     }
@@ -250,19 +250,19 @@ internal sealed class RangeReader(
     private void Merge(RangeRead read, RangeRound round, long nowMs, long wallMs)
     {
         var merged = round.Merge();
-        // If many keys lack a quorum, as when a replica lags, pages from the other members cost less than one get per key.
+        // If many keys lack a quorum, as when a replica lags, slices from the other members cost less than one get per key.
         var others = _usable - _suspected - round.Counted;
         if (round.Consulted.IsEmpty && !others.IsEmpty && merged.Keys.Count(key => !key.IsDecided) > MaxGetsBeforeConsulting)
         {
             round.Consulted = others;
             round.RetryAtMs = nowMs + HedgeDelayMs;
             foreach (var member in others)
-                PageRequests.Add((member, round.Request));
+                SliceRequests.Add((member, round.Request));
             return;
         }
         foreach (var late in round.Selected - round.Counted)
             _nearest.RecordLatency(late, 2 * (nowMs - round.StartedMs));
-        _awaitingPages.Remove(read);
+        _awaitingSlices.Remove(read);
         read.Round = null;
         foreach (var (index, key) in read.OnMerged(round, merged, _rules, wallMs))
             Gets.Add(new RangeGet(read, index, key, (int)Math.Max(1, read.DeadlineMs - nowMs)));
@@ -363,13 +363,13 @@ internal sealed class RangeReader(
 
     // Dequeues the next read. At most one bulk read is in flight, because replicas throttle bulk reads, which makes them slow.
     private RangeRead? TakeNext() =>
-        !_awaitingPages.Exists(r => r.Request.IsBulk) && _readyBulk.TryDequeue(out var bulk) ? bulk
+        !_awaitingSlices.Exists(r => r.Request.IsBulk) && _readyBulk.TryDequeue(out var bulk) ? bulk
         : _ready.TryDequeue(out var read) ? read
         : null;
 
     private void StartRound(RangeRead read, long nowMs)
     {
-        var request = read.CreatePageRequest(self, ++_nonce);
+        var request = read.CreateSliceRequest(self, ++_nonce);
         var members = _nearest.SelectNext(_usable - _suspected) & _usable;
         read.Round = new RangeRound(request, _configuration, _rules)
         {
@@ -378,12 +378,12 @@ internal sealed class RangeReader(
             StartedMs = nowMs,
             RetryAtMs = nowMs + HedgeDelayMs + (long)Math.Min(RetryIntervalMs, _nearest.GetHedgeDelayMs(members)),
         };
-        _awaitingPages.Add(read);
+        _awaitingSlices.Add(read);
         // The local replica supplies the values if it can, so that they do not cross the network twice.
-        var needsRemoteValues = request.Content != RangePageContent.Values || !members.Contains(self);
-        var remote = needsRemoteValues ? request : request with { Content = RangePageContent.KeysOfValuePage };
+        var needsRemoteValues = request.Content != RangeSliceContent.Values || !members.Contains(self);
+        var remote = needsRemoteValues ? request : request with { Content = RangeSliceContent.KeysOfValueSlice };
         foreach (var member in members)
-            PageRequests.Add((member, member == self ? request : remote));
+            SliceRequests.Add((member, member == self ? request : remote));
     }
 
     // Ends a read early. The keys of completed rounds are returned, so that the client's retry does not repeat those rounds.

@@ -98,7 +98,7 @@ internal sealed class AntiEntropy(
     /// <inheritdoc/>
     public bool HasWork => _sample is { HasUncompared: true } || CanContinuePass;
 
-    private bool CanContinuePass => Pass is { HasWork: true } && TooOldKeys.Count < StreamLimits.PageRecords;
+    private bool CanContinuePass => Pass is { HasWork: true } && TooOldKeys.Count < StreamLimits.SliceRecords;
 
     private long MinRecordsForPass =>
         Math.Max(limits.MinRecordsForPass, Math.Min(store.Count / RecordsPerMissingRecord, MaxRecordsForComparisons));
@@ -462,7 +462,7 @@ internal sealed class AntiEntropy(
 
     private void StartPass()
     {
-        var stream = new RecordStream(configuration, self, PageReader.Replica, StreamLimits, random, _rules)
+        var stream = new RecordStream(configuration, self, SliceReader.Replica, StreamLimits, random, _rules)
         {
             SkippedShards = configuration.GetShardsNotStored(),
         };

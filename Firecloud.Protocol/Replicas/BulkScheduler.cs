@@ -10,14 +10,14 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
     // The maximum number of steps during one disk sync, which bounds the memory used by unsynced changes.
     private const int MaxStepsPerSync = 4;
 
-    // Recovery and repair pages take priority, because they restore fault tolerance. The limit leaves time for backups.
-    private const int MaxConsecutiveRepairPages = 3;
+    // Recovery and repair slices take priority, because they restore fault tolerance. The limit leaves time for backups.
+    private const int MaxConsecutiveRepairSlices = 3;
 
-    private RangePageQueue _repairPages = null!; // The requests of recoveries and repair passes.
-    private RangePageQueue _otherPages = null!;
+    private RangeSliceQueue _repairSlices = null!; // The requests of recoveries and repair passes.
+    private RangeSliceQueue _otherSlices = null!;
     private int _stepsDuringSync;
     private int _nextTurn;
-    private int _consecutiveRepairPages;
+    private int _consecutiveRepairSlices;
 
     /// <summary>Gets the queue of the records that other cells have sent in the current epoch.</summary>
     public IngestQueue Ingests { get; private set; } = null!;
@@ -38,10 +38,10 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
     public bool HasDueStep => HasWork && _stepsDuringSync < MaxStepsPerSync && pacer.DelayMicros == 0;
 
     /// <summary>Replaces the queues of the previous epoch with empty ones.</summary>
-    public void StartEpoch(Action<RangePageRequest> servePage, IngestQueue ingests)
+    public void StartEpoch(Action<RangeSliceRequest> serveSlice, IngestQueue ingests)
     {
-        _repairPages = new RangePageQueue(servePage);
-        _otherPages = new RangePageQueue(servePage);
+        _repairSlices = new RangeSliceQueue(serveSlice);
+        _otherSlices = new RangeSliceQueue(serveSlice);
         Ingests = ingests;
     }
 
@@ -52,10 +52,10 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
         MayHaveWritten |= eraser is not null;
     }
 
-    /// <summary>Queues a request for a page of a record stream or a bulk read.</summary>
-    public void AddPageRequest(RangePageRequest request)
+    /// <summary>Queues a request for a slice of a record stream or a bulk read.</summary>
+    public void AddSliceRequest(RangeSliceRequest request)
     {
-        var queue = request.Reader == PageReader.Replica ? _repairPages : _otherPages;
+        var queue = request.Reader == SliceReader.Replica ? _repairSlices : _otherSlices;
         queue.Add(request);
     }
 
@@ -68,7 +68,7 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
             task.Step();
         _nextTurn = nextTurn;
         MayHaveWritten = true;
-        _consecutiveRepairPages = task == _repairPages ? _consecutiveRepairPages + 1 : 0;
+        _consecutiveRepairSlices = task == _repairSlices ? _consecutiveRepairSlices + 1 : 0;
         if (isSyncing)
             _stepsDuringSync++;
     }
@@ -81,13 +81,13 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
     private IBulkTask? FindTask(out int nextTurn)
     {
         nextTurn = _nextTurn;
-        if (_repairPages.HasWork && _consecutiveRepairPages < MaxConsecutiveRepairPages)
-            return _repairPages;
+        if (_repairSlices.HasWork && _consecutiveRepairSlices < MaxConsecutiveRepairSlices)
+            return _repairSlices;
         var canStore = !replica.DiskSpace.IsFull && !replica.IsBatchFull;
         var canIngest = Ingests.HasWork && canStore && replica.CanVote;
         ReadOnlySpan<IBulkTask?> tasks =
         [
-            _otherPages,
+            _otherSlices,
             replica.Snapshots,
             replica.CanVote ? replica.Versions : null,
             canStore ? replica.Recovery : null,
@@ -102,6 +102,6 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
             if (task is { HasWork: true })
                 return task;
         }
-        return _repairPages.HasWork ? _repairPages : null;
+        return _repairSlices.HasWork ? _repairSlices : null;
     }
 }

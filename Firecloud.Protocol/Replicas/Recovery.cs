@@ -50,7 +50,7 @@ internal sealed class Recovery : IBulkTask
     private Configuration _configuration;
     private CrashVector _knownCrashVector; // The highest incarnation of each member that any response has reported.
     private StreamJoin _join;
-    private MemberSet _pageSenders; // The members that have sent pages of records during this recovery.
+    private MemberSet _sliceSenders; // The members that have sent slices of records during this recovery.
     private MemberSet _watermarkSenders; // The members that sent their purge watermarks after all records were copied.
     private MemberSet _abandoned; // The members that were unresponsive when the operator last forced the recovery.
     private ulong _nonce;
@@ -215,16 +215,16 @@ internal sealed class Recovery : IBulkTask
         Advance();
     }
 
-    public void OnPage(RangePage page)
+    public void OnSlice(RangeSlice slice)
     {
-        if (!AcceptsStateFrom(page.From))
+        if (!AcceptsStateFrom(slice.From))
             return;
-        // Merging the crash vector is safe even if the page is stale, because incarnation numbers only increase.
-        ObserveCrashVector(page.From, page.CrashVector);
-        if (_sourceIncarnations[page.From] == page.CrashVector[page.From] && IsAfterRegistration(page))
+        // Merging the crash vector is safe even if the slice is stale, because incarnation numbers only increase.
+        ObserveCrashVector(slice.From, slice.CrashVector);
+        if (_sourceIncarnations[slice.From] == slice.CrashVector[slice.From] && IsAfterRegistration(slice))
         {
-            _pageSenders = _pageSenders.With(page.From);
-            Stream.OnPage(page);
+            _sliceSenders = _sliceSenders.With(slice.From);
+            Stream.OnSlice(slice);
         }
         Advance();
     }
@@ -263,7 +263,7 @@ internal sealed class Recovery : IBulkTask
         if (IsDone)
             return;
         IsForced = true;
-        _abandoned = _pageSenders - RespondingMembers;
+        _abandoned = _sliceSenders - RespondingMembers;
         if (Incarnation == 0)
             RegisterNewIncarnation();
         Advance();
@@ -325,14 +325,14 @@ internal sealed class Recovery : IBulkTask
                 continue;
             _sourceIncarnations[i] = null;
             _watermarkSenders = _watermarkSenders.Without(i);
-            mustRestart |= _pageSenders.Contains(i);
+            mustRestart |= _sliceSenders.Contains(i);
         }
         if (isSuperseded)
             RegisterNewIncarnation();
         if (mustRestart)
         {
             _join = CreateJoin();
-            _pageSenders = [];
+            _sliceSenders = [];
             _watermarkSenders = [];
             RecordsCopied = 0;
         }
@@ -340,7 +340,7 @@ internal sealed class Recovery : IBulkTask
 
     private StreamJoin CreateJoin()
     {
-        var stream = new RecordStream(_configuration, _self, PageReader.Replica, _limits, _random, _rules)
+        var stream = new RecordStream(_configuration, _self, SliceReader.Replica, _limits, _random, _rules)
         {
             SkippedShards = _configuration.GetShardsNotStored(),
             IsSufficient = AreSourcesSufficient,
@@ -348,9 +348,9 @@ internal sealed class Recovery : IBulkTask
         return new StreamJoin(stream, _store, _limits);
     }
 
-    // A page counts only if its sender had registered the new incarnation. Otherwise, the sender could later complete a quorum
-    // with this replica's lost vote, for a write that the page lacks.
-    private bool IsAfterRegistration(RangePage page) => page.CrashVector[_self] >= Incarnation;
+    // A slice counts only if its sender had registered the new incarnation. Otherwise, the sender could later complete a quorum
+    // with this replica's lost vote, for a write that the slice lacks.
+    private bool IsAfterRegistration(RangeSlice slice) => slice.CrashVector[_self] >= Incarnation;
 
     private bool IsOutdated(int member, long incarnation) => _rules.Quorums.IsOutdated(_knownCrashVector[member], incarnation);
 
@@ -395,7 +395,7 @@ internal sealed class Recovery : IBulkTask
     {
         if (!IsForced || !CanServeWith(members))
             return false;
-        var expected = RespondingMembers | (_pageSenders - _abandoned);
+        var expected = RespondingMembers | (_sliceSenders - _abandoned);
         return (expected - members).IsEmpty;
     }
 

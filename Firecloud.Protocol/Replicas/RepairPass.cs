@@ -24,7 +24,7 @@ internal sealed class RepairPass(StreamJoin join, Rules rules)
     public bool IsDone => join.IsDone;
 
     /// <summary>
-    /// Records that the replica has purged a key, so that an in-flight page of records cannot restore the deleted value.
+    /// Records that the replica has purged a key, so that an in-flight slice of records cannot restore the deleted value.
     /// </summary>
     public void OnPurged(Key key)
     {

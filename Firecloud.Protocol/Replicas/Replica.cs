@@ -37,7 +37,7 @@ internal sealed class Replica
     private Configuration _configuration;
     private Acceptor _acceptor = null!;
     private AntiEntropy _antiEntropy = null!;
-    private RangePageQueue _pageQueue = null!;
+    private RangeSliceQueue _sliceQueue = null!;
     private ReplicaOutbox _immediate = null!; // The messages that do not depend on unsynced state.
     private ReplicaOutbox _afterSync = null!; // The messages that must wait for the next sync.
 
@@ -82,7 +82,7 @@ internal sealed class Replica
         _bulk = new BulkScheduler(this, Pacer);
         _refreshScanner = new RefreshScanner(store, self, limits, SendToCoordinator);
         _changeLog = new ChangeLog(random, self, limits.ChangeLog);
-        Snapshots = new SnapshotServer(store, RangePageServer.GetBulkPageBytes(2 * limits.FrameSize));
+        Snapshots = new SnapshotServer(store, RangeSliceServer.GetBulkSliceBytes(2 * limits.FrameSize));
         _marks = new LogMarks(store, configuration.Shards, random);
         _deltas = new DeltaResolver(store, configuration.Shards, limits.NowMicros);
         StartEpoch(configuration);
@@ -161,7 +161,7 @@ internal sealed class Replica
     /// <summary>Gets a value indicating whether <see cref="Flush"/> has messages to return or a sync to request.</summary>
     public bool HasOutput => !Snapshots.IsPaused && HasWorkToFlush;
 
-    private bool HasWorkToFlush => !_immediate.IsEmpty || _pageQueue.HasWork || MustStartSync || HasDueBulkStep;
+    private bool HasWorkToFlush => !_immediate.IsEmpty || _sliceQueue.HasWork || MustStartSync || HasDueBulkStep;
 
     private bool MustStartSync => !_isSyncing && (MustSync || _isSyncRequested || IsBatchFull);
 
@@ -221,8 +221,8 @@ internal sealed class Replica
         _output.MustSync = false;
         if (Snapshots.IsPaused)
             return _output;
-        if (_pageQueue.HasWork)
-            _pageQueue.Step();
+        if (_sliceQueue.HasWork)
+            _sliceQueue.Step();
         if (mayRunBulkStep && _bulk.HasDueStep)
         {
             var couldVote = CanVote;
@@ -277,9 +277,9 @@ internal sealed class Replica
             case RegisterIncarnationAck m when m.From != self:
                 Recovery?.OnIncarnationRegistered(m);
                 break;
-            case RangePage m: // A repair pass also reads the local replica.
-                Recovery?.OnPage(m);
-                _antiEntropy.Pass?.Stream.OnPage(m);
+            case RangeSlice m: // A repair pass also reads the local replica.
+                Recovery?.OnSlice(m);
+                _antiEntropy.Pass?.Stream.OnSlice(m);
                 break;
             case IncarnationRequest m when m.From != self:
                 Recovery?.OnMemberRecovering(m.From);
@@ -314,8 +314,8 @@ internal sealed class Replica
             case ChangesRequest m when m.From != self:
                 OnChangesRequest(m);
                 return true;
-            case RangePageRequest m when m.From != self:
-                OnRangePageRequest(m);
+            case RangeSliceRequest m when m.From != self:
+                OnRangeSliceRequest(m);
                 return true;
             case TreeResponse m when m.From != self:
                 _antiEntropy.OnResponse(m);
@@ -339,13 +339,13 @@ internal sealed class Replica
     /// <inheritdoc cref="IngestQueue.Add"/>
     public void OnIngest(Ingest ingest, Member sender) => _bulk.Ingests.Add(ingest, sender);
 
-    /// <summary>Queues any member's request for a page of a range. Each <see cref="Flush"/> serves one request.</summary>
-    public void OnRangePageRequest(RangePageRequest request)
+    /// <summary>Queues any member's request for a slice of a range. Each <see cref="Flush"/> serves one request.</summary>
+    public void OnRangeSliceRequest(RangeSliceRequest request)
     {
-        if (request.Reader == PageReader.Client)
-            _pageQueue.Add(request);
+        if (request.Reader == SliceReader.Client)
+            _sliceQueue.Add(request);
         else
-            _bulk.AddPageRequest(request);
+            _bulk.AddSliceRequest(request);
     }
 
     /// <summary>
@@ -365,30 +365,30 @@ internal sealed class Replica
         Snapshots.Handle(request, state, nowMs, respond);
     }
 
-    private void ServeRangePage(RangePageRequest request)
+    private void ServeRangeSlice(RangeSliceRequest request)
     {
-        if (!CanVote || (IsSuperseded && request.Reader is PageReader.Client or PageReader.BulkClient))
+        if (!CanVote || (IsSuperseded && request.Reader is SliceReader.Client or SliceReader.BulkClient))
             return;
-        if (request.Reader == PageReader.Client)
+        if (request.Reader == SliceReader.Client)
             Pacer.OnClientRequests(1);
-        var page = RangePageServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules, _marks);
-        if (request.Reader is PageReader.Replica or PageReader.Reconfigurator)
+        var slice = RangeSliceServer.ReadSlice(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules, _marks);
+        if (request.Reader is SliceReader.Replica or SliceReader.Reconfigurator)
         {
-            // A page for a record stream must wait until any purges are synced, because its reader also acts on which keys are
+            // A slice for a record stream must wait until any purges are synced, because its reader also acts on which keys are
             // absent.
-            var receiver = request.Reader == PageReader.Replica ? ReplicaReceiver.Replica : ReplicaReceiver.Reconfigurator;
-            _afterSync.Add(receiver, request.From, page);
-            if (request.GetFollowing(page) is { } following)
-                _bulk.AddPageRequest(following);
+            var receiver = request.Reader == SliceReader.Replica ? ReplicaReceiver.Replica : ReplicaReceiver.Reconfigurator;
+            _afterSync.Add(receiver, request.From, slice);
+            if (request.GetFollowing(slice) is { } following)
+                _bulk.AddSliceRequest(following);
             return;
         }
         if (_bulk.Eraser is { HasWork: true })
-            page = page with { IsErasing = true };
+            slice = slice with { IsErasing = true };
         var hasUnsyncedChanges = _store.IsDirty || _isSyncing;
         var mustWait =
-            hasUnsyncedChanges && page.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(_configuration.Shards), entry.Key));
+            hasUnsyncedChanges && slice.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(_configuration.Shards), entry.Key));
         var outbox = mustWait ? _afterSync : _immediate;
-        outbox.Add(ReplicaReceiver.RangeReader, request.From, page);
+        outbox.Add(ReplicaReceiver.RangeReader, request.From, slice);
     }
 
     /// <summary>
@@ -532,10 +532,10 @@ internal sealed class Replica
             MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
             Placement = configuration.Placement,
         };
-        _pageQueue = new RangePageQueue(ServeRangePage);
+        _sliceQueue = new RangeSliceQueue(ServeRangeSlice);
         _immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
-        _bulk.StartEpoch(ServeRangePage, new IngestQueue(_store, configuration, _self, _afterSync, _rules));
+        _bulk.StartEpoch(ServeRangeSlice, new IngestQueue(_store, configuration, _self, _afterSync, _rules));
         StartErasing();
     }
 

@@ -5,8 +5,8 @@ namespace Firecloud.Protocol.Replicas;
 
 /// <summary>Keeps the snapshots of one replica and serves them to backups. See docs/internals/backups.md.</summary>
 /// <param name="store">The replica's record store.</param>
-/// <param name="maxPageBytes">The approximate maximum size of the records that one step reads, in bytes.</param>
-internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBulkTask
+/// <param name="maxSliceBytes">The approximate maximum size of the records that one step reads, in bytes.</param>
+internal sealed class SnapshotServer(IRecordStore store, int maxSliceBytes) : IBulkTask
 {
     /// <summary>The longest time for which one request can pause a replica, in milliseconds.</summary>
     public const int MaxPauseMs = 2000;
@@ -17,7 +17,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
     /// <summary>The maximum number of snapshots that a replica keeps at once.</summary>
     public const int MaxSnapshots = 16;
 
-    // A throttled replica responds with fewer pages after this time, so that the request does not time out.
+    // A throttled replica responds with fewer slices after this time, so that the request does not time out.
     private const int MaxReadMs = 250;
 
     // An upper bound for the encoded size of a transaction's lock.
@@ -33,9 +33,9 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
 
     public bool HasWork => _reads.Count > 0;
 
-    // A response carries several pages, so that the round trip does not limit a backup. The transport drops a message that is
+    // A response carries several slices, so that the round trip does not limit a backup. The transport drops a message that is
     // more than 2 MiB larger than the largest record.
-    private int MaxResponseBytes => Math.Min(5 * maxPageBytes, 3 << 19);
+    private int MaxResponseBytes => Math.Min(5 * maxSliceBytes, 3 << 19);
 
     /// <summary>Returns the number of bytes that a record counts towards the limit of a response.</summary>
     public static int SizeOf(Key key, Record record) =>
@@ -82,7 +82,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
         }
     }
 
-    /// <summary>Reads one page for the backup whose turn it is, and responds when enough pages have been read.</summary>
+    /// <summary>Reads one slice for the backup whose turn it is, and responds when enough slices have been read.</summary>
     public void Step()
     {
         var read = _reads[0];
@@ -93,7 +93,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
             read.Respond(new(IsDone: false));
             return;
         }
-        var last = ReadPage(snapshot, read);
+        var last = ReadSlice(snapshot, read);
         var mayContinue = read.Bytes < read.MaxBytes && _nowMs < read.DueMs;
         if (mayContinue && last is { } key && read.Unread.After(key.Span, isReverse: false) is { } unread)
         {
@@ -122,18 +122,18 @@ internal sealed class SnapshotServer(IRecordStore store, int maxPageBytes) : IBu
             Discard(id);
     }
 
-    // Returns the last key of the page, or null if the page ends the interval.
-    private Key? ReadPage(IStoreSnapshot snapshot, PendingRead read)
+    // Returns the last key of the slice, or null if the slice ends the interval.
+    private Key? ReadSlice(IStoreSnapshot snapshot, PendingRead read)
     {
         var count = 0;
-        var endBytes = Math.Min(read.Bytes + maxPageBytes, read.MaxBytes);
-        foreach (var (key, stored) in snapshot.GetRange(read.Unread, RangePageServer.MaxEntries))
+        var endBytes = Math.Min(read.Bytes + maxSliceBytes, read.MaxBytes);
+        foreach (var (key, stored) in snapshot.GetRange(read.Unread, RangeSliceServer.MaxEntries))
         {
             if (stored.Record.Exists)
                 read.Records.Add(new KeyedRecord(key, stored));
             read.Bytes += SizeOf(key, stored.Record);
             count++;
-            if (count == RangePageServer.MaxEntries || read.Bytes >= endBytes)
+            if (count == RangeSliceServer.MaxEntries || read.Bytes >= endBytes)
                 return key;
         }
         return null;

@@ -36,7 +36,7 @@ internal sealed class StreamJoin(RecordStream stream, IRecordStore store, Stream
         if (run is null && !stream.TryTake(out run))
             return [];
         Round = run.Round;
-        if (run.MatchesLocalPage)
+        if (run.MatchesLocalSlice)
             return [];
         var remote = run.Records;
         var next = 0;
@@ -58,7 +58,7 @@ internal sealed class StreamJoin(RecordStream stream, IRecordStore store, Stream
             }
             localBytes += key.Length + local.Record.SizeInBytes;
             localRecords++;
-            if (localRecords <= limits.PageRecords && localBytes < MaxLocalBytesPerStep)
+            if (localRecords <= limits.SliceRecords && localBytes < MaxLocalBytesPerStep)
                 continue;
             if (run.Interval.After(key.Span, isReverse: false) is { } rest)
                 _unfinished = run with { Interval = rest, Records = remote[next..] };

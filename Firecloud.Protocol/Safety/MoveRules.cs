@@ -70,7 +70,7 @@ internal class MoveRules
     /// Returns true if a range read must fetch a key with a get instead of using this replica's record, because another cell now
     /// serves the key. Mutation tests cover this rule with the mutant SealedRecordIsDecided.
     /// </summary>
-    public virtual bool IsUndecidedInPage(ShardRole role, Record record) =>
+    public virtual bool IsUndecidedInSlice(ShardRole role, Record record) =>
         role is ShardRole.Exporting or ShardRole.Absent && !record.IsTombstone;
 
     /// <summary>

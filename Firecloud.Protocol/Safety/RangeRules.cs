@@ -6,8 +6,8 @@ namespace Firecloud.Protocol.Safety;
 internal class RangeRules
 {
     /// <summary>
-    /// Returns true if a key must be read individually, because the replicas' range pages do not prove that its newest version is
-    /// chosen. Mutation tests cover this rule with the mutant RangeReturnsUndecidedKey.
+    /// Returns true if a key must be read individually, because the replicas' range slices do not prove that its newest version
+    /// is chosen. Mutation tests cover this rule with the mutant RangeReturnsUndecidedKey.
     /// </summary>
     public virtual bool IsUndecided(in MergedKey key) => !key.IsDecided;
 

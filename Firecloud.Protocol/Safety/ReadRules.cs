@@ -12,9 +12,9 @@ internal class ReadRules
     public virtual bool IsChosen(Record record, RecordVersion chosenUpTo) => record.Version <= chosenUpTo;
 
     /// <summary>
-    /// Returns the record that a snapshot read may use for a key, or null if the read must wait. The read waits for any undecided
+    /// Returns the record that an atomic read may use for a key, or null if the read must wait. The read waits for any undecided
     /// write or commit that has been sent, because another reader may already have seen it. Mutation tests cover this rule with
-    /// the mutants SnapshotOfUndecidedWrite and SnapshotIgnoresSentCommit.
+    /// the mutants AtomicReadOfUndecidedWrite and AtomicReadIgnoresSentCommit.
     /// </summary>
     public virtual Record? FindVisible(Record latest, Record? beforeUnsentWrites, bool isCommitting, RecordVersion decidedUpTo)
     {
@@ -23,11 +23,11 @@ internal class ReadRules
     }
 
     /// <summary>
-    /// Returns true if a snapshot read may include a key. The key's shard must use this cell's commit log, because otherwise
+    /// Returns true if an atomic read may include a key. The key's shard must use this cell's commit log, because otherwise
     /// another cell may write to it. The key must not have a replicated lock, because the lock holder may already have committed.
-    /// Mutation tests cover this rule with the mutants SnapshotOfMovedShard and SnapshotOfLockedKey.
+    /// Mutation tests cover this rule with the mutants AtomicReadOfMovedShard and AtomicReadOfLockedKey.
     /// </summary>
-    public virtual bool AllowsSnapshot(bool logsCommits, Record? visible) => logsCommits && visible?.Lock is null;
+    public virtual bool AllowsAtomicRead(bool logsCommits, Record? visible) => logsCommits && visible?.Lock is null;
 
     /// <summary>
     /// Returns true if a Read response includes the value. A large value that was omitted from the response must not be reported

@@ -23,7 +23,7 @@ internal class TransactionRules
     /// Returns true if a range read must fetch a key with a get, because the value of a locked record may be outdated. Mutation
     /// tests cover this rule with the mutant RangeReadsLocked.
     /// </summary>
-    public virtual bool IsUndecidedInPage(Record record) => record.Lock is not null;
+    public virtual bool IsUndecidedInSlice(Record record) => record.Lock is not null;
 
     /// <summary>
     /// Returns true if a request may wait for a lock. Only an older transaction waits, so no deadlock can form (wait-die,

@@ -8,21 +8,21 @@ namespace Firecloud.Protocol.Streaming;
 /// Merges the entries that several replicas returned for one key, and determines whether a quorum has accepted the newest one.
 /// </summary>
 /// <remarks>
-/// A key is decided if the pages show that a quorum has accepted its newest version. That version is chosen, and no write that
+/// A key is decided if the slices show that a quorum has accepted its newest version. That version is chosen, and no write that
 /// completed before the round can be newer, because any two quorums intersect. Any other key is undecided, for example because a
 /// write is in flight, a member is behind, or only some members have purged a tombstone. The caller must read such a key with a
-/// get, because the union of the pages could resurrect a deleted value.
+/// get, because the union of the slices could resurrect a deleted value.
 /// </remarks>
 /// <param name="rules">The protocol rules.</param>
 internal struct KeyMerge(Rules rules)
 {
-    private PageEntry? _newest;
+    private SliceEntry? _newest;
     private MemberSet _acceptedBy;
     private byte[]? _value;
 
     /// <param name="entry">A record of the key.</param>
-    /// <param name="counted">The members whose pages contain the record and count towards a quorum.</param>
-    public void Add(PageEntry entry, MemberSet counted)
+    /// <param name="counted">The members whose slices contain the record and count towards a quorum.</param>
+    public void Add(SliceEntry entry, MemberSet counted)
     {
         if (_newest is null || entry.Version > _newest.Version)
         {
@@ -43,7 +43,7 @@ internal struct KeyMerge(Rules rules)
             _acceptedBy |= counted;
     }
 
-    /// <summary>Returns the newest record of the key. The pages must contain whole records.</summary>
+    /// <summary>Returns the newest record of the key. The slices must contain whole records.</summary>
     public readonly StreamedRecord GetRecord(Key key, Votes votes) =>
         new(key, _newest!.Record!, rules.Quorums.ScanProvesChosen(votes, _acceptedBy));
 

@@ -4,27 +4,27 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Streaming;
 
-/// <summary>Collects one page from each member of a quorum and merges the pages, for a range read or a stream.</summary>
+/// <summary>Collects one slice from each member of a quorum and merges the slices, for a range read or a stream.</summary>
 /// <param name="request">The request that the members receive.</param>
 /// <param name="configuration">The cluster configuration.</param>
 /// <param name="rules">The protocol rules.</param>
-internal sealed class RangeRound(RangePageRequest request, Configuration configuration, Rules rules)
+internal sealed class RangeRound(RangeSliceRequest request, Configuration configuration, Rules rules)
 {
-    private readonly RangePage?[] _pages = new RangePage?[configuration.Members.Count];
+    private readonly RangeSlice?[] _slices = new RangeSlice?[configuration.Members.Count];
     private readonly RangeOrder _order = new(request.IsReverse, request.InLeafOrder, configuration.Shards);
     private Tally _tally;
 
-    public RangePageRequest Request => request;
+    public RangeSliceRequest Request => request;
 
     public Configuration Configuration => configuration;
 
     /// <summary>Gets or sets the time at which the request was first sent, on a monotonic clock in milliseconds.</summary>
     public long StartedMs { get; set; }
 
-    /// <summary>Gets or sets the time at which the request is sent to all members whose pages are missing.</summary>
+    /// <summary>Gets or sets the time at which the request is sent to all members whose slices are missing.</summary>
     public long RetryAtMs { get; set; }
 
-    /// <summary>Gets the last <see cref="RangePage.GapNumber"/> that the reader had from each member at the start.</summary>
+    /// <summary>Gets the last <see cref="RangeSlice.GapNumber"/> that the reader had from each member at the start.</summary>
     public ulong[] GapNumbers { get; init; } = [];
 
     /// <summary>Gets or sets the members that were chosen to receive the request.</summary>
@@ -36,7 +36,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     /// </summary>
     public MemberSet Consulted { get; set; }
 
-    /// <summary>Gets the members that have returned a valid page.</summary>
+    /// <summary>Gets the members that have returned a valid slice.</summary>
     public MemberSet Responded => _tally.Responded;
 
     /// <summary>
@@ -46,45 +46,45 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
 
     public bool HasQuorum => rules.Quorums.IsQuorum(configuration.Votes, Counted);
 
-    /// <summary>Adds a member's page, or returns false if the page is malformed or from another epoch.</summary>
-    public bool Add(RangePage page)
+    /// <summary>Adds a member's slice, or returns false if the slice is malformed or from another epoch.</summary>
+    public bool Add(RangeSlice slice)
     {
-        if (!rules.Reconfiguration.IsSameEpoch(page.Epoch, configuration.Epoch) || !IsWellFormed(page))
+        if (!rules.Reconfiguration.IsSameEpoch(slice.Epoch, configuration.Epoch) || !IsWellFormed(slice))
             return false;
-        _pages[page.From] = page;
-        _tally.Add(page.From, page.CrashVector);
+        _slices[slice.From] = slice;
+        _tally.Add(slice.From, slice.CrashVector);
         Counted = _tally.GetCountedMembers(configuration.Votes, rules);
         return true;
     }
 
-    public RangePage[] GetCountedPages() => [.. Counted.Select(member => _pages[member]!)];
+    public RangeSlice[] GetCountedSlices() => [.. Counted.Select(member => _slices[member]!)];
 
     /// <summary>Returns the members that reported the given list of entries and count towards a quorum.</summary>
-    public MemberSet GetSendersOf(IReadOnlyList<PageEntry> entries)
+    public MemberSet GetSendersOf(IReadOnlyList<SliceEntry> entries)
     {
         var senders = MemberSet.Empty;
         foreach (var member in Counted)
         {
-            if (_pages[member]!.Entries == entries && !_pages[member]!.HasMore)
+            if (_slices[member]!.Entries == entries && !_slices[member]!.HasMore)
                 senders = senders.With(member);
         }
         return senders;
     }
 
-    /// <summary>Merges the pages, and omits the keys that are known to be deleted. The pages must form a quorum.</summary>
-    /// <returns>The keys in read order, and the last key that all pages cover, or null if no page is incomplete.</returns>
+    /// <summary>Merges the slices, and omits the keys that are known to be deleted. The slices must form a quorum.</summary>
+    /// <returns>The keys in read order, and the last key that all slices cover, or null if no slice is incomplete.</returns>
     public (List<MergedKey> Keys, Key? Last) Merge() =>
         Merge<MergedKey>((merge, key) => merge.GetResult(key, configuration.Votes));
 
-    /// <summary>Merges pages of whole records, including the tombstones.</summary>
+    /// <summary>Merges slices of whole records, including the tombstones.</summary>
     /// <inheritdoc cref="Merge()" path="/returns"/>
     public (List<StreamedRecord> Records, Key? Last) MergeRecords() =>
         Merge<StreamedRecord>((merge, key) => merge.GetRecord(key, configuration.Votes));
 
-    /// <summary>Returns the statistics of the cell. The pages must form a quorum.</summary>
+    /// <summary>Returns the statistics of the cell. The slices must form a quorum.</summary>
     public RangeStatistics GetStatistics()
     {
-        KeyTotals[] totals = [.. Counted.Select(member => _pages[member]!.Totals)];
+        KeyTotals[] totals = [.. Counted.Select(member => _slices[member]!.Totals)];
         var isCurrent = totals[0].Locked == 0 && Array.TrueForAll(totals, other => other == totals[0]);
         // Use the highest count, because a lagging replica has usually missed more new keys than deletes.
         var largest = totals.MaxBy(other => other.Keys);
@@ -92,7 +92,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
         {
             HasDuplicates =
                 configuration.Placement.Map.IsMoving(configuration.Placement.Cell)
-                || Counted.Any(member => _pages[member]!.IsErasing),
+                || Counted.Any(member => _slices[member]!.IsErasing),
         };
     }
 
@@ -104,14 +104,14 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
         var capacity = 0;
         foreach (var member in members)
         {
-            capacity = Math.Max(capacity, _pages[member]!.Entries.Count);
-            if (_pages[member]!.End is { } end && EndsEarlier(end, last))
+            capacity = Math.Max(capacity, _slices[member]!.Entries.Count);
+            if (_slices[member]!.End is { } end && EndsEarlier(end, last))
                 last = end;
         }
         var keys = new List<T>(capacity);
         Cursor[] cursors =
         [
-            .. members.GroupBy(member => _pages[member]!.Entries, (entries, senders) => new Cursor(entries, [.. senders])),
+            .. members.GroupBy(member => _slices[member]!.Entries, (entries, senders) => new Cursor(entries, [.. senders])),
         ];
         while (GetFirst(cursors) is { } first && !(last is { } bound && Precedes(bound, first.Key)))
         {
@@ -129,12 +129,12 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
         return (keys, last);
     }
 
-    // The merge stops at the page that ends first, because later keys may not have been reported by a full quorum.
+    // The merge stops at the slice that ends first, because later keys may not have been reported by a full quorum.
     private bool EndsEarlier(Key end, Key? last) => last is not { } other || Precedes(end, other);
 
-    private PageEntry? GetFirst(Cursor[] cursors)
+    private SliceEntry? GetFirst(Cursor[] cursors)
     {
-        PageEntry? first = null;
+        SliceEntry? first = null;
         foreach (var cursor in cursors)
         {
             if (cursor.Current is { } entry && (first is null || Precedes(entry.Key, first.Key)))
@@ -145,15 +145,15 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
 
     private bool Precedes(Key left, Key right) => _order.Compare(left, right) < 0;
 
-    private bool IsWellFormed(RangePage page)
+    private bool IsWellFormed(RangeSlice slice)
     {
-        var entries = page.Entries;
-        if (page.From >= _pages.Length || page.Hash.HasValue != (request.Content == RangePageContent.Records))
+        var entries = slice.Entries;
+        if (slice.From >= _slices.Length || slice.Hash.HasValue != (request.Content == RangeSliceContent.Records))
             return false;
-        if (page.HasMore && !(page.End is { } end && _order.Contains(request.Interval, end)))
+        if (slice.HasMore && !(slice.End is { } end && _order.Contains(request.Interval, end)))
             return false;
-        // A page that only confirms the hash of the round's first page shares its entries, which were already validated.
-        if (entries.Count == 0 || (page.IsSame && request.LeadHash is not null))
+        // A slice that only confirms the hash of the round's first slice shares its entries, which were already validated.
+        if (entries.Count == 0 || (slice.IsSame && request.LeadHash is not null))
             return true;
         for (var i = 1; i < entries.Count; i++)
         {
@@ -164,13 +164,13 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     }
 
     // A position in the entries that one or more members have reported.
-    private sealed class Cursor(IReadOnlyList<PageEntry> entries, MemberSet senders)
+    private sealed class Cursor(IReadOnlyList<SliceEntry> entries, MemberSet senders)
     {
         private int _index;
 
         public MemberSet Senders => senders;
 
-        public PageEntry? Current { get; private set; } = entries.Count > 0 ? entries[0] : null;
+        public SliceEntry? Current { get; private set; } = entries.Count > 0 ? entries[0] : null;
 
         public void MoveNext() => Current = ++_index < entries.Count ? entries[_index] : null;
     }

@@ -10,8 +10,8 @@ internal sealed record StreamRun(KeyInterval Interval, List<StreamedRecord> Reco
     /// <summary>Gets the round's sequence number, as counted by <see cref="RecordStream.StartedRounds"/>.</summary>
     public long Round { get; init; }
 
-    /// <summary>Gets a value indicating whether all pages of the round were identical, including the local one.</summary>
-    public bool MatchesLocalPage { get; init; }
+    /// <summary>Gets a value indicating whether all slices of the round were identical, including the local one.</summary>
+    public bool MatchesLocalSlice { get; init; }
 }
 
 /// <summary>The newest record that a quorum of replicas returned for a key.</summary>

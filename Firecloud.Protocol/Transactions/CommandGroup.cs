@@ -290,7 +290,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             {
                 // An outdated guess may have caused the failed reads, so retry without the cache, which only a commit updates.
                 if (Workspace.TryStopUsingGuessCache())
-                    attempt.FailAndRequireSnapshot();
+                    attempt.FailAndRequireValidatedReads();
                 else
                     transaction.Abort(failure);
             }
@@ -305,7 +305,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                     yield return phase;
                 transaction.ExtendTimeout(GetTimeoutMs());
                 // A refused command may have used up a time limit, so its next evaluation must be the last.
-                transaction.NeedsSnapshot |= _batch.Exists(entry => entry.Command.Abort is { Kind: ResultKind.Refused });
+                transaction.NeedsValidatedReads |= _batch.Exists(entry => entry.Command.Abort is { Kind: ResultKind.Refused });
                 attempt.Committer.KeepsLocks = _batch.Exists(entry => entry.Command.Publishes);
                 attempt.Committer.IsBatch = _batch.Count > 1;
                 guessingAttempt = Workspace.HasGuesses ? transaction.Attempts : 0;

@@ -12,8 +12,8 @@ internal enum BatchRoute
     /// </summary>
     Fence,
 
-    /// <summary>Read all keys with one snapshot read. Either all commands complete, or none of them does.</summary>
-    Snapshot,
+    /// <summary>Read all keys with one atomic read. Either all commands complete, or none of them does.</summary>
+    AtomicRead,
 
     /// <summary>
     /// Send the commands concurrently to the owners of their keys. A command that turns out to need a B+-tree remains pending and
@@ -115,8 +115,8 @@ internal sealed class ConnectionOrder<T>(IBatchHost<T> host)
         if (previous is null && IsLoneDirect(commands))
             return (BatchRoute.Direct, commands);
         if (previous is null && commands.TrueForAll(host.IsPlainRead))
-            return (BatchRoute.Snapshot, commands);
-        var maySendConcurrently = !host.IsOrdered && previous is null or BatchRoute.Snapshot;
+            return (BatchRoute.AtomicRead, commands);
+        var maySendConcurrently = !host.IsOrdered && previous is null or BatchRoute.AtomicRead;
         var concurrent = maySendConcurrently ? commands.FindAll(each => host.IsDirect(each) && host.IsIndependent(each)) : [];
         return concurrent.Count > 0 ? (BatchRoute.Direct, concurrent) : (BatchRoute.Pipeline, commands);
     }

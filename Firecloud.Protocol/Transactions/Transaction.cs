@@ -56,7 +56,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// Gets or sets a value indicating whether the next evaluation must see a consistent state. Otherwise, the state may be
     /// validated only afterwards, which saves a round trip.
     /// </summary>
-    public bool NeedsSnapshot { get; set; }
+    public bool NeedsValidatedReads { get; set; }
 
     /// <summary>
     /// Gets the number of failed attempts after which <see cref="Run"/> ends without a result and without any effect.

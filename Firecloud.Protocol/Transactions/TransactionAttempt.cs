@@ -102,13 +102,13 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     {
         if (Mode != CommitMode.Log || IsValidated || result.Reason == RefusalCode.Cancelled)
             transaction.Result = result;
-        FailAndRequireSnapshot();
+        FailAndRequireValidatedReads();
     }
 
     /// <summary>Fails the attempt. Any further attempt validates its reads before the evaluation.</summary>
-    public void FailAndRequireSnapshot()
+    public void FailAndRequireValidatedReads()
     {
-        transaction.NeedsSnapshot = true;
+        transaction.NeedsValidatedReads = true;
         Fail();
     }
 
@@ -337,7 +337,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         }
         if (!HasFailed)
             SelectMode();
-        var defersValidation = Mode == CommitMode.Log && !transaction.NeedsSnapshot;
+        var defersValidation = Mode == CommitMode.Log && !transaction.NeedsValidatedReads;
         // A transaction on one key takes effect at its confirmed read or replicated lock, and so needs no check.
         if (!HasFailed && !defersValidation && all is not [{ Read.IsSpeculative: false }])
         {

@@ -216,7 +216,7 @@ internal static class GatewayCodec
                 | (operation.IsRestore ? IsForLostCell : 0)
             )
         );
-        writer.WriteOptionalBytes(operation.SnapshotKeys is { } keys ? SnapshotReadCodec.EncodeKeys(keys) : operation.Value);
+        writer.WriteOptionalBytes(operation.AtomicReadKeys is { } keys ? AtomicReadCodec.EncodeKeys(keys) : operation.Value);
         switch (operation.Kind)
         {
             case OperationKind.Put:
@@ -331,7 +331,7 @@ internal static class GatewayCodec
             : kind == OperationKind.Get && value is not null
                 ? Operation.Get with
                 {
-                    SnapshotKeys = SnapshotReadCodec.DecodeKeys(key, value, ref reader),
+                    AtomicReadKeys = AtomicReadCodec.DecodeKeys(key, value, ref reader),
                 }
             : kind == OperationKind.Pull ? Operation.Pull(reader.ReadEpoch())
             : kind == OperationKind.Check ? TransactionCodec.ReadCheck(ref reader, (flags & SettlesKey) != 0)
@@ -429,7 +429,7 @@ internal static class GatewayCodec
         if (reply.ExpiresAt != 0)
             writer.WriteExpiry(reply.ExpiresAt, reply.LeaseMs);
         if (reply.Records is not null)
-            SnapshotReadCodec.Write(writer, reply.Records);
+            AtomicReadCodec.Write(writer, reply.Records);
     }
 
     private static (Outcome Outcome, RecordVersion ReadVersion, int DelayMs, long UncertaintyMs, byte Bits) ReadOutcome(
@@ -487,7 +487,7 @@ internal static class GatewayCodec
             ExpiresAt = (flags & HasExpiry) != 0 ? reader.ReadExpiry(out leaseMs) : 0,
             LeaseMs = leaseMs,
             HasExpired = (flags & HasExpired) != 0,
-            Records = (bits & HasRecords) != 0 ? SnapshotReadCodec.ReadRecords(ref reader) : null,
+            Records = (bits & HasRecords) != 0 ? AtomicReadCodec.ReadRecords(ref reader) : null,
         };
     }
 }

@@ -168,11 +168,11 @@ internal enum MessageKind : byte
     /// <summary>A request to forward to another member. See <see cref="Firecloud.Protocol.Messages.ForwardRequest"/>.</summary>
     ForwardRequest = 42,
 
-    /// <summary>A request for a replica's records in a range. See <see cref="Messages.RangePageRequest"/>.</summary>
-    RangePageRequest = 43,
+    /// <summary>A request for a replica's records in a range. See <see cref="Messages.RangeSliceRequest"/>.</summary>
+    RangeSliceRequest = 43,
 
-    /// <summary>One page of a replica's records in a range. See <see cref="Messages.RangePage"/>.</summary>
-    RangePage = 44,
+    /// <summary>One slice of a replica's records in a range. See <see cref="Messages.RangeSlice"/>.</summary>
+    RangeSlice = 44,
 
     /// <summary>
     /// A report of the users and clients that are active at a member. See <see cref="Messages.ActivityReport"/>.

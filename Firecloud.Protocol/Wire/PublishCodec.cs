@@ -93,11 +93,11 @@ internal static class PublishCodec
     {
         writer.WriteMember(report.From);
         writer.WriteFixed64(report.Nonce);
-        writer.WriteInt32(report.Page.Counts.Count);
-        foreach (var count in report.Page.Counts)
+        writer.WriteInt32(report.Result.Counts.Count);
+        foreach (var count in report.Result.Counts)
             writer.WriteInt32(count);
-        WriteNames(writer, report.Page.Names);
-        writer.WriteByte(report.Page.HasMore ? HasMore : default);
+        WriteNames(writer, report.Result.Names);
+        writer.WriteByte(report.Result.HasMore ? HasMore : default);
     }
 
     public static SubscriptionReport ReadReport(ref ByteReader reader)
@@ -107,7 +107,7 @@ internal static class PublishCodec
         var counts = new int[reader.ReadCount(1)];
         for (var i = 0; i < counts.Length; i++)
             counts[i] = reader.ReadInt32();
-        return new(from, nonce, new SubscriptionPage(counts, ReadNames(ref reader), reader.ReadFlags(HasMore) != 0));
+        return new(from, nonce, new SubscriptionResult(counts, ReadNames(ref reader), reader.ReadFlags(HasMore) != 0));
     }
 
     private static void WriteNames(ByteWriter writer, IReadOnlyList<byte[]> names)

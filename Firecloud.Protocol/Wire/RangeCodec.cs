@@ -8,7 +8,7 @@ internal static class RangeCodec
 {
     private const int MinEntryBytes = 15;
 
-    // The flag bits of range requests and range page requests.
+    // The flag bits of range requests and range slice requests.
     private const byte IsReverse = 1;
     private const byte WithValues = 2;
     private const byte WithStatistics = 4;
@@ -16,13 +16,13 @@ internal static class RangeCodec
     private const byte HasMissingShards = 16;
     private const byte InLeafOrder = 32;
     private const byte IsBulk = 64;
-    private const byte HasLeadHash = 128; // Only in a range page request.
+    private const byte HasLeadHash = 128; // Only in a range slice request.
     private const byte InAllDatabases = 128; // Only in a range request.
 
-    // The bits of a range page request's flags that hold the number of following pages.
-    private const byte FollowingPages = 6;
+    // The bits of a range slice request's flags that hold the number of following slices.
+    private const byte FollowingSlices = 6;
 
-    // The flag bits of a range page.
+    // The flag bits of a range slice.
     private const byte HasMore = 1;
     private const byte HasRecords = 2;
     private const byte IsSame = 4;
@@ -112,7 +112,7 @@ internal static class RangeCodec
         {
             Write(
                 writer,
-                new PageEntry(entry.Key, entry.Version, entry.Version, false, false, entry.ExpiresAt, entry.Value)
+                new SliceEntry(entry.Key, entry.Version, entry.Version, false, false, entry.ExpiresAt, entry.Value)
                 {
                     LeaseMs = entry.LeaseMs,
                     ValueKind = entry.ValueKind,
@@ -199,7 +199,7 @@ internal static class RangeCodec
         return new CellRangeResponse(nonce, response, claims);
     }
 
-    public static void Write(ByteWriter writer, RangePageRequest request)
+    public static void Write(ByteWriter writer, RangeSliceRequest request)
     {
         writer.WriteMember(request.From);
         writer.WriteFixed64(request.Nonce);
@@ -207,7 +207,7 @@ internal static class RangeCodec
         var flags =
             (request.IsReverse ? IsReverse : 0)
             | (request.InLeafOrder ? InLeafOrder : 0)
-            | ((request.FollowingPages << 1) & FollowingPages)
+            | ((request.FollowingSlices << 1) & FollowingSlices)
             | (request.LeadHash is null ? 0 : HasLeadHash);
         writer.WriteByte((byte)flags);
         writer.WriteInt32(request.MaxRecords);
@@ -218,53 +218,53 @@ internal static class RangeCodec
             WriteHash(writer, hash);
     }
 
-    public static RangePageRequest ReadPageRequest(ref ByteReader reader)
+    public static RangeSliceRequest ReadSliceRequest(ref ByteReader reader)
     {
         var from = reader.ReadMember();
         var nonce = reader.ReadFixed64();
         var interval = ReadInterval(ref reader);
-        var flags = reader.ReadFlags(IsReverse | FollowingPages | InLeafOrder | HasLeadHash);
+        var flags = reader.ReadFlags(IsReverse | FollowingSlices | InLeafOrder | HasLeadHash);
         var maxRecords = reader.ReadInt32();
-        var content = (RangePageContent)reader.ReadEnum((byte)RangePageContent.Records);
-        return new RangePageRequest(from, nonce, interval, (flags & IsReverse) != 0, maxRecords, content)
+        var content = (RangeSliceContent)reader.ReadEnum((byte)RangeSliceContent.Records);
+        return new RangeSliceRequest(from, nonce, interval, (flags & IsReverse) != 0, maxRecords, content)
         {
             InLeafOrder = (flags & InLeafOrder) != 0,
-            FollowingPages = (flags & FollowingPages) >> 1,
-            Reader = (PageReader)reader.ReadEnum((byte)PageReader.Reconfigurator),
+            FollowingSlices = (flags & FollowingSlices) >> 1,
+            Reader = (SliceReader)reader.ReadEnum((byte)SliceReader.Reconfigurator),
             SkippedShards = new ShardSet(reader.ReadOptionalBytes()),
             LeadHash = (flags & HasLeadHash) != 0 ? ReadHash(ref reader) : null,
         };
     }
 
-    public static void Write(ByteWriter writer, RangePage page)
+    public static void Write(ByteWriter writer, RangeSlice slice)
     {
-        writer.WriteMember(page.From);
-        writer.WriteVarint(page.Epoch);
-        writer.WriteFixed64(page.Nonce);
-        ReplicaCodec.Write(writer, page.CrashVector);
+        writer.WriteMember(slice.From);
+        writer.WriteVarint(slice.Epoch);
+        writer.WriteFixed64(slice.Nonce);
+        ReplicaCodec.Write(writer, slice.CrashVector);
         var flags =
-            (page.HasMore ? HasMore : 0)
-            | (page.Hash is null ? 0 : HasRecords)
-            | (page.IsSame ? IsSame : 0)
-            | (page.LastSkipped is null ? 0 : HasLastSkipped)
-            | (page.IsErasing ? IsErasing : 0);
+            (slice.HasMore ? HasMore : 0)
+            | (slice.Hash is null ? 0 : HasRecords)
+            | (slice.IsSame ? IsSame : 0)
+            | (slice.LastSkipped is null ? 0 : HasLastSkipped)
+            | (slice.IsErasing ? IsErasing : 0);
         writer.WriteByte((byte)flags);
-        if (page.Hash is { } hash)
+        if (slice.Hash is { } hash)
         {
-            RecoveryCodec.Write(writer, [.. page.Entries.Select(e => new KeyedRecord(e.Key, new(e.Record!, e.IsUnaccepted)))]);
+            RecoveryCodec.Write(writer, [.. slice.Entries.Select(e => new KeyedRecord(e.Key, new(e.Record!, e.IsUnaccepted)))]);
             WriteHash(writer, hash);
-            writer.WriteSigned(page.StoredRecords);
+            writer.WriteSigned(slice.StoredRecords);
         }
         else
-            Write(writer, page.Entries);
-        writer.WriteInt32(page.SkippedRecords);
-        if (page.LastSkipped is { } key)
+            Write(writer, slice.Entries);
+        writer.WriteInt32(slice.SkippedRecords);
+        if (slice.LastSkipped is { } key)
             writer.WriteKey(key);
-        page.Totals.Write(writer);
-        writer.WriteVarint(page.GapNumber);
+        slice.Totals.Write(writer);
+        writer.WriteVarint(slice.GapNumber);
     }
 
-    public static RangePage ReadPage(ref ByteReader reader)
+    public static RangeSlice ReadSlice(ref ByteReader reader)
     {
         var from = reader.ReadMember();
         var epoch = reader.ReadEpoch();
@@ -273,9 +273,9 @@ internal static class RangeCodec
         var flags = reader.ReadFlags(HasMore | HasRecords | IsSame | HasLastSkipped | IsErasing);
         var entries =
             (flags & HasRecords) != 0
-                ? Array.ConvertAll(RecoveryCodec.ReadRecords(ref reader), r => PageEntry.FromRecord(r.Key, r.Stored))
+                ? Array.ConvertAll(RecoveryCodec.ReadRecords(ref reader), r => SliceEntry.FromRecord(r.Key, r.Stored))
                 : ReadEntries(ref reader);
-        return new RangePage(from, epoch, nonce, crashVector, entries, (flags & HasMore) != 0)
+        return new RangeSlice(from, epoch, nonce, crashVector, entries, (flags & HasMore) != 0)
         {
             IsSame = (flags & IsSame) != 0,
             IsErasing = (flags & IsErasing) != 0,
@@ -296,22 +296,22 @@ internal static class RangeCodec
 
     private static UInt128 ReadHash(ref ByteReader reader) => new(reader.ReadFixed64(), reader.ReadFixed64());
 
-    private static void Write(ByteWriter writer, IReadOnlyList<PageEntry> entries)
+    private static void Write(ByteWriter writer, IReadOnlyList<SliceEntry> entries)
     {
         writer.WriteInt32(entries.Count);
         foreach (var entry in entries)
             Write(writer, entry);
     }
 
-    private static PageEntry[] ReadEntries(ref ByteReader reader)
+    private static SliceEntry[] ReadEntries(ref ByteReader reader)
     {
-        var entries = new PageEntry[reader.ReadCount(MinEntryBytes)];
+        var entries = new SliceEntry[reader.ReadCount(MinEntryBytes)];
         for (var i = 0; i < entries.Length; i++)
             entries[i] = ReadEntry(ref reader);
         return entries;
     }
 
-    private static void Write(ByteWriter writer, PageEntry entry)
+    private static void Write(ByteWriter writer, SliceEntry entry)
     {
         var modifiedDiffers = entry.Modified != entry.Version;
         var flags =
@@ -331,7 +331,7 @@ internal static class RangeCodec
             writer.WriteBytes(entry.Value);
     }
 
-    private static PageEntry ReadEntry(ref ByteReader reader)
+    private static SliceEntry ReadEntry(ref ByteReader reader)
     {
         var key = reader.ReadKey();
         var flags = reader.ReadFlags(HasValue | IsTombstone | IsUnaccepted | ModifiedDiffers | HasExpiry | ValueKindBits.Mask);
@@ -345,7 +345,7 @@ internal static class RangeCodec
         var leaseMs = 0L;
         var expiresAt = (flags & HasExpiry) != 0 ? reader.ReadExpiry(out leaseMs) : 0;
         var value = (flags & HasValue) != 0 ? reader.ReadBytes() : null;
-        return new PageEntry(key, version, modified, (flags & IsUnaccepted) != 0, (flags & IsTombstone) != 0, expiresAt, value)
+        return new SliceEntry(key, version, modified, (flags & IsUnaccepted) != 0, (flags & IsTombstone) != 0, expiresAt, value)
         {
             LeaseMs = leaseMs,
             ValueKind = valueKind,

@@ -23,7 +23,7 @@ internal sealed class RangeRefusedException(in OperationResult result) : Excepti
 /// <param name="Entries">The stored keys.</param>
 /// <param name="End">The first hash bucket that was not read completely.</param>
 /// <param name="Next">The first unread key of that bucket, or null if the read did not enter the bucket.</param>
-internal sealed record LeafPage(List<RangeEntry> Entries, long End, Key? Next = null);
+internal sealed record LeafScanResult(List<RangeEntry> Entries, long End, Key? Next = null);
 
 /// <summary>Reads, counts and deletes ranges of keys for one user. Keys that the user may not access are skipped.</summary>
 /// <param name="node">The local node.</param>
@@ -119,7 +119,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <param name="count">The number of keys to read, which may be exceeded by a few to complete a bucket.</param>
     /// <param name="start">The key of the first bucket at which the read starts, or null to read the whole bucket.</param>
     /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
-    public async Task<LeafPage> ReadLeavesAsync(long first, long end, int count, Key? start = null)
+    public async Task<LeafScanResult> ReadLeavesAsync(long first, long end, int count, Key? start = null)
     {
         var entries = new List<RangeEntry>();
         var shards = node.Configuration.Shards;
@@ -148,12 +148,14 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
                 end = GetLeaf(entries[count - 1]) + 1;
             var last = end - 1;
             if (entries.Count >= maxEntries && GetLeaf(entries[^1]) == last)
-                return GetLeaf(entries[0]) < last ? EndBefore(last) : new LeafPage(entries[..count], last, entries[count].Key);
+                return GetLeaf(entries[0]) < last
+                    ? EndBefore(last)
+                    : new LeafScanResult(entries[..count], last, entries[count].Key);
             remaining = page.Remaining?.Intersect(LeafOrder.GetInterval(first, end));
         }
         return EndBefore(end);
 
-        LeafPage EndBefore(long next) => new(entries.FindAll(entry => GetLeaf(entry) < next), next);
+        LeafScanResult EndBefore(long next) => new(entries.FindAll(entry => GetLeaf(entry) < next), next);
 
         long GetLeaf(RangeEntry entry) => LeafOrder.GetLeaf(entry.Key, shards);
     }

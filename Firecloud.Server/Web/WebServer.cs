@@ -73,7 +73,7 @@ internal sealed class WebServer : IAsyncDisposable
         _app.MapPost(TxnEndpoint.Path, QueryParameters.AcceptNone(new TxnEndpoint(node, store, access, Audit).HandleAsync));
         WatchEndpoint.Map(_app, store, warnings, _statusPoller.Stopping);
         MemberEndpoints.Map(_app, node);
-        PageFiles.Map(_app);
+        WebAssets.Map(_app);
         _app.MapPrometheusScrapingEndpoint(
             "/metrics",
             meterProvider: null,

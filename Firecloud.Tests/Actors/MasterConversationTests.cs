@@ -142,13 +142,13 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         Install(Membership.Next(Membership.Configuration.Members, [1, 1, 1, 1]));
         SetReachable(0, 1, 2, 3);
         RespondToRead();
-        Assert.Equal(PageReader.Reconfigurator, Replicas[3].ExpectMsg<RangePageRequest>().Reader);
+        Assert.Equal(SliceReader.Reconfigurator, Replicas[3].ExpectMsg<RangeSliceRequest>().Reader);
 
         Advance(milliseconds: 499);
         ExpectNoMsgAt(Replicas);
 
         Advance(milliseconds: 1);
-        Assert.Equal(PageReader.Reconfigurator, Replicas[2].ExpectMsg<RangePageRequest>().Reader);
+        Assert.Equal(SliceReader.Reconfigurator, Replicas[2].ExpectMsg<RangeSliceRequest>().Reader);
     }
 
     private void StartMasterActor(int member)

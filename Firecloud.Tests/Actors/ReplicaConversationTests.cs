@@ -96,12 +96,12 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     {
         Congested = isSending ? [3] : [];
         SetReachable(isVoting ? [0, 1, 2, 3] : [0, 1, 2]);
-        var request = new RangePageRequest(From: 3, Nonce: 1, KeyInterval.All, IsReverse: false, 10, RangePageContent.Records);
+        var request = new RangeSliceRequest(From: 3, Nonce: 1, KeyInterval.All, IsReverse: false, 10, RangeSliceContent.Records);
 
-        SendRemote(request with { Reader = PageReader.Replica }, Replicas[3]);
+        SendRemote(request with { Reader = SliceReader.Replica }, Replicas[3]);
         Advance(100);
 
-        Assert.Equal(pages, Replicas[3].TakeAll<object>().OfType<RangePage>().Count());
+        Assert.Equal(pages, Replicas[3].TakeAll<object>().OfType<RangeSlice>().Count());
     }
 
     [Fact]

@@ -129,7 +129,7 @@ public sealed class ClusterSnapshotTests
     // Returns the first byte of each value, or null if the snapshot fails.
     private static List<byte>? Save(MemoryRecordStore store, int msPerRound, Action? onResumed = null, SlowLink? link = null)
     {
-        var server = new SnapshotServer(store, maxPageBytes: link is null ? 1 : 1 << 20);
+        var server = new SnapshotServer(store, maxSliceBytes: link is null ? 1 : 1 << 20);
         var snapshot = new ClusterSnapshot(1, OneNode, default);
         var (saved, nowMs) = (new List<byte>(), 0L);
         foreach (var round in snapshot.Take(100).Concat(snapshot.Read((_, record) => saved.Add(record.Value![0]))))

@@ -150,9 +150,9 @@ public sealed class RecordRoundTripTests : IDisposable
         }
         var request = new RangeRequest(KeyInterval.ForPrefix(Make.Key.Bytes), 1, 1000) { WithValues = true };
         var read = new RangeRead(request, RangeScope.Unrestricted, default!, Flow.Local, 0, replicas.Configuration.Shards);
-        var round = new RangeRound(read.CreatePageRequest(0, 0), replicas.Configuration, Rules.Protocol);
+        var round = new RangeRound(read.CreateSliceRequest(0, 0), replicas.Configuration, Rules.Protocol);
         foreach (var (member, store) in replicas.Stores.Index())
-            round.Add(RoundTripThroughCodec(Make.Page(store, replicas.Configuration, member, round.Request, 4096)));
+            round.Add(RoundTripThroughCodec(Make.Slice(store, replicas.Configuration, member, round.Request, 4096)));
         Assert.Empty(read.OnMerged(round, round.Merge(), Rules.Protocol, wallMs: 0));
         read.CompleteRound();
         return BackupRecord.From(Assert.Single(RoundTripThroughCodec(read.CreateResponse()).Entries));

@@ -157,7 +157,7 @@ public sealed class CrossCellReaderTests
         // The prefixes are read one after another, so the target cell lists the first prefix before it has imported all keys.
         Start(All, new RangeScope([Make.Bytes("k0"), Make.Bytes("k1")]));
         DeliverRequests();
-        ServePages(1);
+        ServeSlices(1);
 
         Arrange(2, 2);
         RunFor(500);
@@ -180,7 +180,7 @@ public sealed class CrossCellReaderTests
     public void Read_includes_the_target_cell_when_the_first_shard_move_starts_during_the_read()
     {
         Start(All);
-        _readers[0].PageRequests.Clear();
+        _readers[0].SliceRequests.Clear();
 
         Arrange(1, 1);
 
@@ -193,7 +193,7 @@ public sealed class CrossCellReaderTests
         Arrange(0, 0);
         KeyInterval[] scope = [KeyInterval.ForPrefix(Make.Bytes("k0")), KeyInterval.ForPrefix(Make.Bytes("k1"))];
         _readers[0].OnCellRequest(new(1, All, scope, "user", int.MaxValue), new ReplyTarget("node"), new Flow("user"), 0);
-        ServePages(0);
+        ServeSlices(0);
 
         Arrange(1, 1);
 
@@ -353,12 +353,12 @@ public sealed class CrossCellReaderTests
         _reader.Poll(_nowMs);
     }
 
-    private void ServePages(int cell)
+    private void ServeSlices(int cell)
     {
-        var requests = _readers[cell].PageRequests.ToArray();
-        _readers[cell].PageRequests.Clear();
+        var requests = _readers[cell].SliceRequests.ToArray();
+        _readers[cell].SliceRequests.Clear();
         foreach (var (_, request) in requests)
-            _readers[cell].OnPage(Make.Page(_stores[cell], _configurations[cell], 0, request, 48 << 10), _nowMs, 0);
+            _readers[cell].OnSlice(Make.Slice(_stores[cell], _configurations[cell], 0, request, 48 << 10), _nowMs, 0);
     }
 
     private void DeliverRequests()
@@ -375,7 +375,7 @@ public sealed class CrossCellReaderTests
             DeliverRequests();
             foreach (var (cell, reader) in _readers.Index())
             {
-                ServePages(cell);
+                ServeSlices(cell);
                 foreach (var get in reader.Gets)
                     reader.OnGetCompleted(get, new(ResultKind.Done) { Value = [1], Version = Make.Version(1, 1) }, _nowMs);
                 reader.Gets.Clear();
@@ -383,7 +383,7 @@ public sealed class CrossCellReaderTests
             _readers[1].CellResponses.ForEach(sent => _reader.OnResponse(sent.Response, _nowMs));
             _readers[1].CellResponses.Clear();
             _reader.Poll(_nowMs);
-        } while (_reader.Requests.Count + _readers.Sum(reader => reader.PageRequests.Count) > 0);
+        } while (_reader.Requests.Count + _readers.Sum(reader => reader.SliceRequests.Count) > 0);
     }
 
     private void RunFor(int milliseconds)

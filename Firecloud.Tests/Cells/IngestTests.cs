@@ -209,7 +209,7 @@ public sealed class IngestTests
             outbox.Clear();
             foreach (var ack in sent.SelectMany(item => members.Select(member => CreateAck(member, item.Ingest))))
                 copy.OnIngestAck(ack);
-            ServePages(copy, Sealed.ToRecord(0, MoveEpoch));
+            ServeSlices(copy, Sealed.ToRecord(0, MoveEpoch));
         }
     }
 
@@ -230,7 +230,7 @@ public sealed class IngestTests
             copy.OnTick(nowMs, All);
             while (acks.TryPeek(out var next) && next.ArrivalMs <= nowMs)
                 copy.OnIngestAck(acks.Dequeue().Ack);
-            ServePages(copy, Sealed.ToRecord(0, MoveEpoch));
+            ServeSlices(copy, Sealed.ToRecord(0, MoveEpoch));
             foreach (var (receivers, ingest) in copy.Ingests!.Outbox)
             {
                 sentRecords += ingest.Records.Count * receivers.Length;
@@ -250,7 +250,7 @@ public sealed class IngestTests
         var record = Sealed.ToRecord(0, MoveEpoch) with { Unsettled = [new Votes([1, 1, 1, 1])] };
         var reconfigurator = new Reconfigurator(0, record, new Random(1)) { MinMoveDurationMs = 5000 };
         Poll(0);
-        ServePages(reconfigurator.ReReplication!, record);
+        ServeSlices(reconfigurator.ReReplication!, record);
         Assert.True(reconfigurator.ReReplication!.IsDone);
 
         Poll(4000);
@@ -289,17 +289,17 @@ public sealed class IngestTests
         var record = Sealed.ToRecord(0, MoveEpoch).WithPlacement(placement);
         var copy = new ReReplication(record, 0, new StreamLimits(), new Random(1), Rules.Protocol);
         copy.OnTick(0, All);
-        ServePages(copy, record);
+        ServeSlices(copy, record);
         return copy;
     }
 
     // Responds to the page requests as if all members of the source cell had the same records.
-    private void ServePages(ReReplication copy, ConfigurationRecord record)
+    private void ServeSlices(ReReplication copy, ConfigurationRecord record)
     {
-        while (copy.PageRequests is [var (member, request), ..])
+        while (copy.SliceRequests is [var (member, request), ..])
         {
-            copy.PageRequests.RemoveAt(0);
-            copy.OnPage(Make.Page(_store, record.Configuration, member, request, 96 << 10));
+            copy.SliceRequests.RemoveAt(0);
+            copy.OnSlice(Make.Slice(_store, record.Configuration, member, request, 96 << 10));
         }
     }
 }

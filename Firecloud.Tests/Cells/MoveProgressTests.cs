@@ -41,11 +41,11 @@ public sealed class MoveProgressTests
         var replica = new Replica(Source, 0, store, new ReplicaLimits(1024, new AntiEntropyLimits(0, 10, 1024)), new Random(1));
         replica.SetView(new ReplicaView(NodeState.Voting, [0], [0], []), 0);
         for (var i = 0ul; i < 30; i++)
-            replica.OnRangePageRequest(new(1, i / 3, KeyInterval.All, false, 10, RangePageContent.Keys));
+            replica.OnRangeSliceRequest(new(1, i / 3, KeyInterval.All, false, 10, RangeSliceContent.Keys));
 
         var served = new List<ulong>();
         while (replica.HasOutput)
-            served.Add(Assert.Single(replica.Flush().Immediate.Select(sent => sent.Message).OfType<RangePage>()).Nonce);
+            served.Add(Assert.Single(replica.Flush().Immediate.Select(sent => sent.Message).OfType<RangeSlice>()).Nonce);
 
         Assert.Equal([6ul, 7, 8, 9], served);
     }
@@ -92,8 +92,8 @@ public sealed class MoveProgressTests
         reader.SetView([0, 1], [], 0);
         var request = new CellRangeRequest(1, new(KeyInterval.All, int.MaxValue, 5000), [KeyInterval.All], "user", 1 << 20);
         reader.OnCellRequest(request, new ReplyTarget("node"), new Flow("user"), 0);
-        foreach (var (member, page) in reader.PageRequests.ToArray())
-            reader.OnPage(Make.Page(stores[member], Source, member, page, 1 << 20), 0, 0);
+        foreach (var (member, page) in reader.SliceRequests.ToArray())
+            reader.OnSlice(Make.Slice(stores[member], Source, member, page, 1 << 20), 0, 0);
 
         reader.Gets.ForEach(get => reader.OnGetCompleted(get, new(ResultKind.Done) { Value = [1] }, 0));
         reader.OnTick(5000, 0);

@@ -137,11 +137,11 @@ public sealed class ShardEraserTests : IDisposable
 
         RangeStatistics? Count()
         {
-            var request = new RangePageRequest(0, 1, KeyInterval.All, IsReverse: false, 1, RangePageContent.Keys);
+            var request = new RangeSliceRequest(0, 1, KeyInterval.All, IsReverse: false, 1, RangeSliceContent.Keys);
             var round = new RangeRound(request, configuration, Rules.Protocol);
-            replica.OnRangePageRequest(request);
+            replica.OnRangeSliceRequest(request);
             var sent = replica.Flush(mayRunBulkStep: false).Immediate.Select(output => output.Message);
-            Assert.True(round.Add(Transmit(sent.OfType<RangePage>().Single())));
+            Assert.True(round.Add(Transmit(sent.OfType<RangeSlice>().Single())));
             return Transmit(new RangeResponse([], null) { Statistics = round.GetStatistics() }).Statistics;
         }
 

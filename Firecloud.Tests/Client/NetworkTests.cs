@@ -95,7 +95,7 @@ public sealed class NetworkTests
         var statusRequest = new Codec(2, 1).Encode(new StatusRequest());
         byte[][] requests =
         [
-            [Codec.Format, (byte)MessageKind.RangePageRequest, .. new byte[8]],
+            [Codec.Format, (byte)MessageKind.RangeSliceRequest, .. new byte[8]],
             [Codec.Format, (byte)MessageKind.AdminRequest, .. new byte[8]],
             new Codec(2, 1).Encode(new SnapshotRequest(SnapshotStep.Probe, 1, 0, KeyInterval.All)),
             new Codec(2, 1).Encode(new StatusRequest(), clusterId: 1),

@@ -262,8 +262,10 @@ public sealed class TrustTests
                 RandomMessages.Codec.Encode(new CellRangeRequest(1, new(KeyInterval.All, 1, 1000), [KeyInterval.All], "", 1))
             ),
             new Frame(RandomMessages.Codec.Encode(new CellRangeResponse(1, new([], null), []))),
-            new Frame(RandomMessages.Codec.Encode(new RangePage(2, 1, 1, new CrashVector(4), [], HasMore: false))),
-            new Frame(RandomMessages.Codec.Encode(new RangePageRequest(2, 1, KeyInterval.All, false, 1, RangePageContent.Keys))),
+            new Frame(RandomMessages.Codec.Encode(new RangeSlice(2, 1, 1, new CrashVector(4), [], HasMore: false))),
+            new Frame(
+                RandomMessages.Codec.Encode(new RangeSliceRequest(2, 1, KeyInterval.All, false, 1, RangeSliceContent.Keys))
+            ),
             new Frame(RandomMessages.Codec.Encode(new Ingest(1, 1, 1, []))),
             PoisonPill.Instance,
             Kill.Instance,

@@ -2,7 +2,7 @@ using System.CommandLine;
 using Firecloud.Host.Commands;
 using Firecloud.Host.Options;
 using Xunit;
-using GeneratedPage = Firecloud.TestSupport.Processes.GeneratedPage;
+using GeneratedDocument = Firecloud.TestSupport.Processes.GeneratedDocument;
 
 namespace Firecloud.Tests.Commands;
 
@@ -31,7 +31,7 @@ public sealed class CommandReferenceTests
             FormatTable(common.Select(FormatOption)),
             .. commands.SelectMany(entry => FormatCommand(entry.Path, entry.Command, common)),
         ];
-        GeneratedPage.AssertCurrent("docs/reference/cli-commands.md", string.Join("\n\n", blocks) + "\n");
+        GeneratedDocument.AssertCurrent("docs/reference/cli-commands.md", string.Join("\n\n", blocks) + "\n");
     }
 
     private static IEnumerable<(string Path, Command Command)> GetCommands(Command parent, string parentPath)

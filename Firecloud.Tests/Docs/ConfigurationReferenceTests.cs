@@ -11,13 +11,13 @@ public sealed partial class ConfigurationReferenceTests
 {
     [Fact]
     public void Configuration_reference_page_is_up_to_date() =>
-        GeneratedPage.AssertCurrent("docs/reference/configuration.md", ConfigurationPage.Generate());
+        GeneratedDocument.AssertCurrent("docs/reference/configuration.md", ConfigurationDocument.Generate());
 
     [Fact]
     public void Every_setting_has_a_comment_above_it() =>
         Assert.Equal(
             UnknownKeys.GetPaths(NodeSettings.Reference.Root).Order(),
-            ConfigurationPage.ReadSettings().Where(s => s.Description.Length > 0).Select(s => s.Path).Order()
+            ConfigurationDocument.ReadSettings().Where(s => s.Description.Length > 0).Select(s => s.Path).Order()
         );
 
     [Fact]

@@ -38,7 +38,7 @@ public sealed class OutageChartTests
             </svg>
 
             """;
-        GeneratedPage.AssertCurrent("docs/images/outages.svg", chart);
+        GeneratedDocument.AssertCurrent("docs/images/outages.svg", chart);
     }
 
     private static string DrawRow(string title, string[] cells, int top) =>

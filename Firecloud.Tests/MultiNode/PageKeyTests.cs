@@ -119,8 +119,8 @@ public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(ou
         List<Key> read = [];
         for (var rest = LeafOrder.GetInterval(0, MerkleTree.LeafCount); rest is not null; )
         {
-            var request = new RangePageRequest(0, 1, rest, false, 3, RangePageContent.Keys) { InLeafOrder = true };
-            var page = Make.Page(store, Make.Configuration(), 0, request, 1 << 20);
+            var request = new RangeSliceRequest(0, 1, rest, false, 3, RangeSliceContent.Keys) { InLeafOrder = true };
+            var page = Make.Slice(store, Make.Configuration(), 0, request, 1 << 20);
             read.AddRange(page.Entries.Select(entry => entry.Key));
             rest = page.End is { } end ? new RangeOrder(false, true, 1).After(rest, end) : null;
         }

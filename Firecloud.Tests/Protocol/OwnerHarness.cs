@@ -181,10 +181,10 @@ internal class OwnerHarness
             _pendingItems[member].AddRange(outbox.ToMember[member]);
             outbox.ToMember[member].Clear();
         }
-        var waits = outbox.Replies.FindAll(r => r.Origin is SnapshotAttempt);
-        Replies.AddRange(outbox.Replies.Where(r => r.Origin is not SnapshotAttempt).Select(r => r.Reply));
+        var waits = outbox.Replies.FindAll(r => r.Origin is AtomicReadAttempt);
+        Replies.AddRange(outbox.Replies.Where(r => r.Origin is not AtomicReadAttempt).Select(r => r.Reply));
         outbox.Replies.Clear();
-        waits.ForEach(wait => Proposer.Resume((SnapshotAttempt)wait.Origin, wait.Reply));
+        waits.ForEach(wait => Proposer.Resume((AtomicReadAttempt)wait.Origin, wait.Reply));
         return waits.Count == 0 ? sent : [.. sent, .. Flush()];
     }
 

@@ -36,7 +36,7 @@ internal sealed class RangeHarness
 
     public long NowMs { get; private set; }
 
-    /// <summary>Gets the number of records that the stores have returned in pages.</summary>
+    /// <summary>Gets the number of records that the stores have returned in slices.</summary>
     public int RecordsRead { get; private set; }
 
     /// <summary>Gets the values that the fake shard owner returns for single-key reads. All other keys are absent.</summary>
@@ -65,22 +65,22 @@ internal sealed class RangeHarness
 
     public void Advance(long milliseconds) => Reader.OnTick(NowMs += milliseconds, WallMs);
 
-    /// <summary>Removes the pending page requests and returns their pages without delivering them.</summary>
-    public RangePage[] TakePages()
+    /// <summary>Removes the pending slice requests and returns their slices without delivering them.</summary>
+    public RangeSlice[] TakeSlices()
     {
-        RangePage[] pages =
+        RangeSlice[] slices =
         [
-            .. Reader.PageRequests.Select(r => Make.Page(Stores[r.Member], Configuration, r.Member, r.Request, 48 << 10)),
+            .. Reader.SliceRequests.Select(r => Make.Slice(Stores[r.Member], Configuration, r.Member, r.Request, 48 << 10)),
         ];
-        Reader.PageRequests.Clear();
-        RecordsRead += pages.Sum(page => page.Entries.Count);
-        return pages;
+        Reader.SliceRequests.Clear();
+        RecordsRead += slices.Sum(slice => slice.Entries.Count);
+        return slices;
     }
 
-    public void Deliver(params IEnumerable<RangePage> pages)
+    public void Deliver(params IEnumerable<RangeSlice> slices)
     {
-        foreach (var page in pages)
-            Reader.OnPage(page, NowMs, WallMs);
+        foreach (var slice in slices)
+            Reader.OnSlice(slice, NowMs, WallMs);
     }
 
     public void CompleteGets()
@@ -97,9 +97,9 @@ internal sealed class RangeHarness
 
     public void DeliverAll()
     {
-        while (Reader.PageRequests.Count + Reader.Gets.Count > 0)
+        while (Reader.SliceRequests.Count + Reader.Gets.Count > 0)
         {
-            Deliver(TakePages());
+            Deliver(TakeSlices());
             CompleteGets();
         }
     }

@@ -24,7 +24,7 @@ internal sealed class ReplicaGroup
 
     public ReplicaGroup(
         int shards = 1,
-        int pageRecords = 20,
+        int sliceRecords = 20,
         int frameSize = 16 << 10,
         bool countsReads = false,
         int turnMs = 100
@@ -33,7 +33,7 @@ internal sealed class ReplicaGroup
         _configuration = Make.Configuration(shards: shards);
         _limits = new(frameSize, new AntiEntropyLimits(1000, 60, 16 << 10))
         {
-            Stream = new StreamLimits(pageRecords, TurnMs: turnMs),
+            Stream = new StreamLimits(sliceRecords, TurnMs: turnMs),
         };
         Stores = [.. _replicas.Select(_ => new MemoryRecordStore(shards, 4) { Identity = new(1) { ClusterId = 1 } })];
         _counters = countsReads ? [.. Stores.Select(CountingStore.Wrap)] : [];
@@ -51,8 +51,8 @@ internal sealed class ReplicaGroup
     /// <summary>Gets or sets the members that keep asking member 3 for its state, as a recovering member does.</summary>
     public MemberSet Recovering { get; set; }
 
-    /// <summary>Gets or sets a filter for the pages of records sent to member 3. Returning false drops the page.</summary>
-    public Func<RangePage, bool> PageFilter { get; set; } = _ => true;
+    /// <summary>Gets or sets a filter for the slices of records sent to member 3. Returning false drops the slice.</summary>
+    public Func<RangeSlice, bool> SliceFilter { get; set; } = _ => true;
 
     /// <summary>Gets or sets the one-way delay of a network that also reorders messages, in milliseconds.</summary>
     public int SlowExchangeMs { get; set; }
@@ -60,8 +60,8 @@ internal sealed class ReplicaGroup
     /// <summary>Gets the uplink of each member, or none if the links are unlimited.</summary>
     public SlowLink[] Uplinks { get; private set; } = [];
 
-    /// <summary>Gets the pages of records that were sent to member 3.</summary>
-    public List<RangePage> Pages { get; } = [];
+    /// <summary>Gets the slices of records that were sent to member 3.</summary>
+    public List<RangeSlice> Pages { get; } = [];
 
     /// <summary>Gets the keys that member 3 has asked their owner to write again.</summary>
     public List<Key> Reported { get; } = [];
@@ -219,14 +219,14 @@ internal sealed class ReplicaGroup
 
     private void Deliver(Replica replica, object message)
     {
-        if (message is RangePage page)
+        if (message is RangeSlice slice)
         {
-            Pages.Add(page);
-            if (!PageFilter(page))
+            Pages.Add(slice);
+            if (!SliceFilter(slice))
                 return;
         }
-        if (message is RangePageRequest request)
-            replica.OnRangePageRequest(request);
+        if (message is RangeSliceRequest request)
+            replica.OnRangeSliceRequest(request);
         else
             Assert.True(replica.TryHandle(message));
     }

@@ -259,7 +259,7 @@ public sealed class MultiKeyTransactionTests
         await client.ExecuteAsync("AUTH", "writer", "sesame");
         Assert.NotEqual(1, await CountRecordsAfterConflictsAsync(MGetAsync));
 
-        // Wrap MGET in MULTI/EXEC, because a plain MGET runs as a snapshot read and never conflicts.
+        // Wrap MGET in MULTI/EXEC, because a plain MGET runs as an atomic read and never conflicts.
         async Task MGetAsync()
         {
             var responses = await client.PipelineAsync(["MULTI"], ["MGET", "hot", "b"], ["EXEC"]);

@@ -59,8 +59,8 @@ public sealed class PubSubCommandTests(PublishFixture fixture) : IClassFixture<P
 
         surveys.Start(survey, 0);
         Assert.Equal([1, 2, 3], TakeRecipients());
-        surveys.OnReport(router.Home, new SubscriptionReport(1, survey.Query.Nonce, SubscriptionPage.Empty));
-        surveys.OnReport(router.Home, new SubscriptionReport(1, survey.Query.Nonce, SubscriptionPage.Empty));
+        surveys.OnReport(router.Home, new SubscriptionReport(1, survey.Query.Nonce, SubscriptionResult.Empty));
+        surveys.OnReport(router.Home, new SubscriptionReport(1, survey.Query.Nonce, SubscriptionResult.Empty));
         surveys.OnTick(SubscriptionSurveys.RetryMs);
         Assert.Equal([2], TakeRecipients());
         surveys.OnTick(SubscriptionSurveys.TimeoutMs);

@@ -63,7 +63,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         Assert.StartsWith("-BUSY DEL: ", await client.ExecuteAsync(["DEL", "k", .. keys]), StringComparison.Ordinal);
         foreach (var key in keys.Prepend("k"))
             Assert.Equal(key == "k" ? ":1" : ":0", await ExistsAsync(key));
-        // EXISTS stays within the request limit, because a snapshot read counts as one request regardless of its number of keys.
+        // EXISTS stays within the request limit, because an atomic read counts as one request regardless of its number of keys.
         Assert.Equal(
             ":1",
             (

@@ -153,7 +153,7 @@ public sealed partial class AuditCoverageTests
 
         await using var forger = new ForgingClient(TestSecrets.Clients, cluster.GetEndpoint(0));
         using var timeout = new CancellationTokenSource(Polling.Timeout);
-        var snapshot = SnapshotRead.TryCreate([permitted, forbidden], map: null)!;
+        var snapshot = AtomicRead.TryCreate([permitted, forbidden], map: null)!;
         await forger.SendAsync(ForgedFrames.Repeat(1, permitted, snapshot), 1, timeout.Token);
         Assert.Equal("was refused Get b", ReadNextAuditEntry(inbox));
 

@@ -60,14 +60,14 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public async Task Node_checks_access_rights_for_every_key_of_a_snapshot_read()
+    public async Task Node_checks_access_rights_for_every_key_of_a_atomic_read()
     {
         Assert.Equal(RefusalCode.PermissionDenied, await ReadAsync(App, new Key("private")));
         Assert.Equal(RefusalCode.BadRequest, await ReadAsync(fixture.Reader, LogSlots.Keys[0]));
 
         static async Task<RefusalCode> ReadAsync(FirecloudClient client, Key second) =>
             (
-                await client.RunAsync("app:own", SnapshotRead.TryCreate([new Key("app:own"), second], map: null)!, null, default)
+                await client.RunAsync("app:own", AtomicRead.TryCreate([new Key("app:own"), second], map: null)!, null, default)
             ).Reason;
     }
 

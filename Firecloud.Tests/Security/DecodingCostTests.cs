@@ -67,18 +67,13 @@ public sealed class DecodingCostTests
     [Fact]
     public void Limits_admit_every_batch_of_the_client_library()
     {
-        var longKey = new Key(new byte[SnapshotRead.MaxBytes / SnapshotRead.MaxKeys]);
+        var longKey = new Key(new byte[AtomicRead.MaxBytes / AtomicRead.MaxKeys]);
         var slot = TransactionKeys.ForSlot(7);
         (AccessLevel Level, int Count, Key Key, Operation Operation)[] workloads =
         [
             (AccessLevel.Read, 2000, Make.Key, Operation.Get),
-            (
-                AccessLevel.Read,
-                100,
-                Make.Key,
-                SnapshotRead.TryCreate([.. Enumerable.Repeat(Make.Key, SnapshotRead.MaxKeys)], null)!
-            ),
-            (AccessLevel.Read, 2, longKey, SnapshotRead.TryCreate([.. Enumerable.Repeat(longKey, SnapshotRead.MaxKeys)], null)!),
+            (AccessLevel.Read, 100, Make.Key, AtomicRead.TryCreate([.. Enumerable.Repeat(Make.Key, AtomicRead.MaxKeys)], null)!),
+            (AccessLevel.Read, 2, longKey, AtomicRead.TryCreate([.. Enumerable.Repeat(longKey, AtomicRead.MaxKeys)], null)!),
             (AccessLevel.None, 2, Make.Key, Operation.CompareAndSet(new byte[MiB], new byte[MiB])),
             (AccessLevel.Write, 500, slot, ForgedFrames.CreateCommit(writes: 1, reads: 100)),
             (AccessLevel.Write, 2, slot, ForgedFrames.CreateCommit(CommitRecord.MaxKeys, CommitRecord.MaxReads)),

@@ -51,7 +51,7 @@ public sealed class ModelCheckerTests
         ["IgnoreLateFirstWrite"] = "the model has no watchers",
         ["CountAdoptedLeaseFromTakeover"] = "the model has no expiry",
         ["RangeReturnsUndecidedKey"] = "the model has no range reads",
-        ["RangeBeyondShortestPage"] = "the model has no range reads",
+        ["RangeBeyondShortestSlice"] = "the model has no range reads",
         ["RangeReturnsExpiredValue"] = "the model has no range reads",
         ["CopyWithoutIndexRow"] = "the model has no range reads",
         ["RunWriteOfDepartedClient"] = "the clients of the model never give up",

@@ -71,7 +71,7 @@ public sealed class MutantTests
 
     [Fact]
     public void Generated_simulator_documentation_is_up_to_date() =>
-        GeneratedPage.AssertCurrent(ReferencePage.FilePath, ReferencePage.Generate());
+        GeneratedDocument.AssertCurrent(ReferenceDocument.FilePath, ReferenceDocument.Generate());
 
     [Fact]
     public void Every_scripted_simulation_is_named_after_the_injected_protocol_bug_that_it_exposes() =>

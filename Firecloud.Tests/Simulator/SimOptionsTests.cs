@@ -58,7 +58,7 @@ public sealed class SimOptionsTests
         AssertRestricted(options => options.Proposer.MinDeltaCopyBytes);
         AssertRestricted(options => options.Proposer.MaxBatches, "leases");
         AssertRestricted(options => options.Gateway.MaxBatches);
-        AssertRestricted(options => options.Stream.PageRecords);
+        AssertRestricted(options => options.Stream.SliceRecords);
         AssertRestricted(options => options.MinRecordsForRepairPass, "streams");
         AssertRestricted(options => options.LargeValueThreshold, "large-values");
         AssertRestricted(options => options.InjectsSuspicions, "demotion", "planned-stops", "hot-key", "transaction-demotions");

@@ -59,8 +59,8 @@ internal static class GoldenRangeMessages
                 "0137 0000000000000000 0700000000000000 04 02 03 12 02 01 00 01 040202"
             ),
             (
-                "range page request",
-                new RangePageRequest(2, 7, new([0x61], [0x62]), true, 256, RangePageContent.KeysOfValuePage),
+                "range slice request",
+                new RangeSliceRequest(2, 7, new([0x61], [0x62]), true, 256, RangeSliceContent.KeysOfValueSlice),
                 "012B 0000000000000000 02 0700000000000000 0161 0262 01 8002 03 01 00"
             ),
             (
@@ -69,28 +69,28 @@ internal static class GoldenRangeMessages
                 "0123 0000000000000000 0400000001 0500000102 05 AC02 20"
             ),
             (
-                "range page request: leaf order",
-                new RangePageRequest(2, 7, KeyInterval.All, false, 1, RangePageContent.Keys) { InLeafOrder = true },
+                "range slice request: leaf order",
+                new RangeSliceRequest(2, 7, KeyInterval.All, false, 1, RangeSliceContent.Keys) { InLeafOrder = true },
                 "012B 0000000000000000 02 0700000000000000 0000 20 01 01 01 00"
             ),
             (
-                "range page request: re-replication",
-                new RangePageRequest(2, 7, KeyInterval.All, false, 1, RangePageContent.Records)
+                "range slice request: re-replication",
+                new RangeSliceRequest(2, 7, KeyInterval.All, false, 1, RangeSliceContent.Records)
                 {
-                    Reader = PageReader.Reconfigurator,
+                    Reader = SliceReader.Reconfigurator,
                     SkippedShards = ShardSet.Of([0, 2]),
                     LeadHash = new UInt128(1, 2),
                 },
                 "012B 0000000000000000 02 0700000000000000 0000 80 01 04 04 0205 0100000000000000 0200000000000000"
             ),
             (
-                "range page: rewritten record",
-                new RangePage(2, 1, 7, new CrashVector(4), [new(key, version, default, true, true, 0, null)], false),
+                "range slice: rewritten record",
+                new RangeSlice(2, 1, 7, new CrashVector(4), [new(key, version, default, true, true, 0, null)], false),
                 $"012C 0000000000000000 02 01 0700000000000000 00000000 00 01 02676F0E{Version}00 00 00 00 00 0000000000000000 00"
             ),
             (
-                "range page",
-                new RangePage(2, 1, 7, new CrashVector([0, 1, 0, 0]), [new(key, version, version, true, true, 0, null)], true)
+                "range slice",
+                new RangeSlice(2, 1, 7, new CrashVector([0, 1, 0, 0]), [new(key, version, version, true, true, 0, null)], true)
                 {
                     Totals = new(3, 2, 1, 9),
                 },

@@ -35,9 +35,9 @@ internal static class GoldenTransactionMessages
             ("peek", Batch(TransactionStep.CreatePeek(4)), $"{Requests} 09 02 00 08"),
             ("peek: speculative", Batch(TransactionStep.CreatePeek(4, isSpeculative: true)), $"{Requests} 09 06 00 08"),
             ("commit", Batch(TransactionStep.CreateCommit(version, [0xAA])), $"{Requests} 0D 00 02AA {Version}"),
-            ("snapshot read", Batch(SnapshotRead.TryCreate([key, new Key("a")], map: null)!), $"{Requests} 01 00 04 01 0161"),
+            ("atomic read", Batch(AtomicRead.TryCreate([key, new Key("a")], map: null)!), $"{Requests} 01 00 04 01 0161"),
             (
-                "reply: snapshot read",
+                "reply: atomic read",
                 new ReplyBatch(
                     2,
                     [

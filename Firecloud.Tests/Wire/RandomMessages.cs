@@ -123,33 +123,33 @@ internal sealed class RandomMessages(Random random)
                 RandomArray(() => new ShardClaim(random.Next(), Any(except: ShardRole.Absent), Epoch()))
             ),
             MessageKind.RangeResponse => NextBool()
-                ? new RangeResponse(RandomArray(() => RangeEntry(PageEntry())), NextBool() ? Interval() : null)
+                ? new RangeResponse(RandomArray(() => RangeEntry(SliceEntry())), NextBool() ? Interval() : null)
                 {
                     Statistics = NextBool() ? new(Epoch(), Epoch(), random.NextInt64(), random.Next(), NextBool()) : null,
                 }
                 : RangeResponse.Refused(Refusal() with { VotesReachable = Member(), VotesNeeded = Member() }),
             _ when PublishMessageSamples.Covers(kind) => PublishMessageSamples.Next(kind, random),
             MessageKind.ActivityReport => new ActivityReport(RandomArray(() => (ulong)random.NextInt64())),
-            MessageKind.RangePageRequest => new RangePageRequest(
+            MessageKind.RangeSliceRequest => new RangeSliceRequest(
                 Member(),
                 NextUInt64(),
                 Interval(),
                 NextBool(),
                 random.Next(),
-                Any<RangePageContent>()
+                Any<RangeSliceContent>()
             )
             {
                 InLeafOrder = NextBool(),
-                Reader = Any<PageReader>(),
+                Reader = Any<SliceReader>(),
                 LeadHash = NextBool() ? new UInt128(NextUInt64(), NextUInt64()) : null,
             },
-            MessageKind.RangePage when NextBool() => new RangePage(
+            MessageKind.RangeSlice when NextBool() => new RangeSlice(
                 Member(),
                 Epoch(),
                 NextUInt64(),
                 CrashVector(),
                 RandomArray(RandomKeyedRecord)
-                    .Select(r => Firecloud.Protocol.Messages.PageEntry.FromRecord(r.Key, r.Stored))
+                    .Select(r => Firecloud.Protocol.Messages.SliceEntry.FromRecord(r.Key, r.Stored))
                     .ToArray(),
                 NextBool()
             )
@@ -159,12 +159,12 @@ internal sealed class RandomMessages(Random random)
                 SkippedRecords = random.Next(),
                 LastSkipped = NextBool() ? RandomKeyedRecord().Key : null,
             },
-            MessageKind.RangePage => new RangePage(
+            MessageKind.RangeSlice => new RangeSlice(
                 Member(),
                 Epoch(),
                 NextUInt64(),
                 CrashVector(),
-                RandomArray(PageEntry),
+                RandomArray(SliceEntry),
                 NextBool()
             ),
             MessageKind.ChangesRequest => new ChangesRequest(
@@ -238,7 +238,7 @@ internal sealed class RandomMessages(Random random)
             ),
         };
 
-    private static RangeEntry RangeEntry(PageEntry e) => new(e.Key, e.Version, e.ValueKind, e.Value, e.ExpiresAt, e.LeaseMs);
+    private static RangeEntry RangeEntry(SliceEntry e) => new(e.Key, e.Version, e.ValueKind, e.Value, e.ExpiresAt, e.LeaseMs);
 
     private T Any<T>(params T[] except)
         where T : struct, Enum => random.GetItems(Enum.GetValues<T>().Except(except).ToArray(), 1)[0];
@@ -295,10 +295,10 @@ internal sealed class RandomMessages(Random random)
 
     private KeyedRecord RandomKeyedRecord() => new(Key(), new StoredRecord(Record(NonEmptyVersion()), NextBool()));
 
-    private PageEntry PageEntry()
+    private SliceEntry SliceEntry()
     {
         var (version, isTombstone, expiry) = (NonEmptyVersion(), NextBool(), Expiry());
-        return new PageEntry(
+        return new SliceEntry(
             Key(),
             version,
             NextBool() ? version : Version(),

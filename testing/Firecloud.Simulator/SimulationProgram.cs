@@ -77,7 +77,7 @@ internal static class SimulationProgram
 
     private static int Update()
     {
-        File.WriteAllText(ReferencePage.FilePath, ReferencePage.Generate());
+        File.WriteAllText(ReferenceDocument.FilePath, ReferenceDocument.Generate());
         return MutantSeeds.Update() ? 0 : 1;
     }
 

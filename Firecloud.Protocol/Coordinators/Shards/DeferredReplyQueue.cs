@@ -19,7 +19,7 @@ internal sealed class DeferredReplyQueue(ProposerContext context)
     /// True if a quorum has already confirmed the owner's ballot, in a call that was sent after the request arrived.
     /// </param>
     public void Add(KeyState state, PendingOperation pendingOperation, Reply reply, bool confirmed) =>
-        Add(state, state.Latest!, pendingOperation, reply, confirmed || pendingOperation.Origin is SnapshotAttempt);
+        Add(state, state.Latest!, pendingOperation, reply, confirmed || pendingOperation.Origin is AtomicReadAttempt);
 
     /// <summary>Queues a reply that is based on the given record instead of the key's latest record.</summary>
     public void Add(KeyState state, Record record, PendingOperation pendingOperation, Reply reply, bool confirmed) =>

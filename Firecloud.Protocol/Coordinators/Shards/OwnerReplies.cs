@@ -28,8 +28,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             ? FromCurrentRecord(request, record, Outcome.Applied)
             : WithReadVersion(request, record, owner.NextVersion(), context.LatestWallMs);
 
-    /// <summary>Creates the reply to a snapshot read. Pass null for the records to decline the read.</summary>
-    public Reply ForSnapshot(Request request, Record[]? records) =>
+    /// <summary>Creates the reply to an atomic read. Pass null for the records to decline the read.</summary>
+    public Reply ForAtomicRead(Request request, Record[]? records) =>
         WithoutValue(request, owner.NewestChosen) with
         {
             Records = records,

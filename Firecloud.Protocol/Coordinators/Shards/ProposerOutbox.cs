@@ -44,7 +44,7 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     }
 
     /// <summary>
-    /// Saves a key's current record, so that snapshot reads can use it until the next write is sent. Call this method before
+    /// Saves a key's current record, so that atomic reads can use it until the next write is sent. Call this method before
     /// queuing a write or a commit for the key.
     /// </summary>
     public void BeforeWrite(KeyState state)
@@ -56,7 +56,7 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     }
 
     /// <summary>
-    /// Discards the previous values that were kept for snapshot reads. Once the queued writes are sent, they may be chosen, so
+    /// Discards the previous values that were kept for atomic reads. Once the queued writes are sent, they may be chosen, so
     /// those values may be stale.
     /// </summary>
     public void OnWritesSent()

@@ -387,9 +387,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         Invariant.That(IsOpen);
         var state = _keys.GetOrAdd(pendingOperation.Request.Key);
-        if (pendingOperation.Request.Operation.SnapshotKeys is not null)
+        if (pendingOperation.Request.Operation.AtomicReadKeys is not null)
         {
-            new SnapshotAttempt(context, this, pendingOperation).Run(state);
+            new AtomicReadAttempt(context, this, pendingOperation).Run(state);
             return;
         }
         state.CountAccess();

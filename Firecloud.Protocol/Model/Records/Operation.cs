@@ -75,13 +75,13 @@ internal record Operation
     /// <summary>
     /// Gets the approximate memory usage of the operation while it is in flight, in bytes, including bookkeeping overhead.
     /// </summary>
-    internal long SizeInBytes => (500L * (SnapshotKeys?.Length ?? 1)) + PayloadBytes;
+    internal long SizeInBytes => (500L * (AtomicReadKeys?.Length ?? 1)) + PayloadBytes;
 
     /// <summary>Gets the size of the values and keys that the operation carries, in bytes.</summary>
-    internal int PayloadBytes => (Value?.Length ?? 0) + (Expected?.Length ?? 0) + (SnapshotKeys?.Sum(key => key.Length) ?? 0);
+    internal int PayloadBytes => (Value?.Length ?? 0) + (Expected?.Length ?? 0) + (AtomicReadKeys?.Sum(key => key.Length) ?? 0);
 
-    /// <summary>Gets the keys of a <see cref="SnapshotRead"/>, or null for any other operation.</summary>
-    public Key[]? SnapshotKeys { get; init; }
+    /// <summary>Gets the keys of an <see cref="AtomicRead"/>, or null for any other operation.</summary>
+    public Key[]? AtomicReadKeys { get; init; }
 
     /// <summary>
     /// Gets the version that a version-based compare-and-set or update expects. <see cref="RecordVersion.None"/> requires the key
@@ -190,7 +190,7 @@ internal record Operation
     private bool OnlyRemoves => CollectionEdit.IsRemoval(this) || Update is { Change: UpdateChange.Keep, Expiry: ExpiryRule.At };
 
     /// <summary>Gets a value indicating whether the operation is a get of one key.</summary>
-    public bool IsGet => Kind == OperationKind.Get && SnapshotKeys is null;
+    public bool IsGet => Kind == OperationKind.Get && AtomicReadKeys is null;
 
     /// <summary>Gets a value indicating whether the operation reads a value and changes at most its expiration.</summary>
     public bool IsRenewingGet => Update is { Change: UpdateChange.Keep, ReturnsNew: true };

@@ -113,8 +113,8 @@ internal readonly record struct OperationResult(ResultKind Kind)
     }
 
     /// <summary>
-    /// Gets the records returned by a <see cref="SnapshotRead"/>, one per key. The value is null for other operations and for a
-    /// snapshot read that was declined or failed.
+    /// Gets the records returned by an <see cref="AtomicRead"/>, one per key. The value is null for other operations and for a
+    /// atomic read that was declined or failed.
     /// </summary>
     internal Record[]? Records
     {

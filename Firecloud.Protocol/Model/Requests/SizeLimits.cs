@@ -79,7 +79,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// Validates a request like <see cref="ValidateKeyOrLock"/>, but also accepts keys of databases, transactions and backups.
     /// </summary>
     internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
-        operation.SnapshotKeys is { } keys
+        operation.AtomicReadKeys is { } keys
             ? keys.Select(each => ValidateStored(each.Span, 0)).FirstOrDefault(error => error is not null)
         : LastBackup.IsAccess(key, operation) ? null
         : PageKeys.Contains(key.Span) ? ValidatePage(key, operation)

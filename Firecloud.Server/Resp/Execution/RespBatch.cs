@@ -261,8 +261,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             }
             if (refusal is not null)
                 FailRemaining(refusal.Value);
-            else if (route == BatchRoute.Snapshot)
-                await ReadSnapshotAsync(calls);
+            else if (route == BatchRoute.AtomicRead)
+                await ReadAtomicallyAsync(calls);
             else if (route == BatchRoute.Direct)
                 await RunDirectAsync(calls);
             else if (route == BatchRoute.Pipeline)
@@ -273,13 +273,13 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private void FailRemaining(OperationResult refusal) =>
         _calls.FindAll(call => call.Result is null).ForEach(call => call.Fail(refusal));
 
-    private async Task ReadSnapshotAsync(List<CommandCall> calls)
+    private async Task ReadAtomicallyAsync(List<CommandCall> calls)
     {
-        if (_expectedBytes > SnapshotRead.MaxBytes || BatchSnapshot.TryCreate(client, calls) is not { } snapshot)
+        if (_expectedBytes > AtomicRead.MaxBytes || BatchAtomicRead.TryCreate(client, calls) is not { } atomicRead)
             return;
-        _direct.Add(snapshot);
+        _direct.Add(atomicRead);
         await SubmitDirectAsync();
-        snapshot.SetResults(calls, MaxBytes);
+        atomicRead.SetResults(calls, MaxBytes);
     }
 
     private async Task RunDirectAsync(List<CommandCall> calls)

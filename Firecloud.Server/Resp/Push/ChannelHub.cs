@@ -58,7 +58,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     /// </summary>
     /// <param name="query">The query.</param>
     /// <param name="maxBytes">The approximate maximum size of a page of names, in bytes.</param>
-    public SubscriptionPage Report(SubscriptionQuery query, int maxBytes) =>
+    public SubscriptionResult Report(SubscriptionQuery query, int maxBytes) =>
         query.Kind switch
         {
             SubscriptionQueryKind.Subscribers when query is { User.Length: > 0, Channels: [var channel] } => CountReceivers(
@@ -69,7 +69,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
             SubscriptionQueryKind.Channels => _channelNames.GetPage(query.Interval, maxBytes),
             SubscriptionQueryKind.Patterns => _patternUses.Names.GetPage(query.Interval, maxBytes),
             _ => _patternUsesByUser.GetValueOrDefault(query.User)?.Names.GetPage(query.Interval, maxBytes)
-                ?? SubscriptionPage.Empty,
+                ?? SubscriptionResult.Empty,
         };
 
     /// <summary>Adds a subscription, which receives all messages that reach this node afterwards.</summary>
@@ -147,7 +147,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     }
 
     // Counts a channel's subscribers plus the user's own matching patterns. Sets HasMore if there are too many to examine.
-    private SubscriptionPage CountReceivers(string user, byte[] channel)
+    private SubscriptionResult CountReceivers(string user, byte[] channel)
     {
         var count = CountSubscribers(channel);
         if (ChannelNames.IsSharded(channel))

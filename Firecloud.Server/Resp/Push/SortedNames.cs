@@ -22,7 +22,7 @@ internal sealed class SortedNames
     public void Update(byte[] name, bool isPresent) => _names = isPresent ? _names.Add(name) : _names.Remove(name);
 
     /// <summary>Returns the first names in an interval, up to about the given size, without scanning the other names.</summary>
-    public SubscriptionPage GetPage(KeyInterval interval, int maxBytes)
+    public SubscriptionResult GetPage(KeyInterval interval, int maxBytes)
     {
         var names = _names;
         var page = new List<byte[]>();
@@ -31,10 +31,10 @@ internal sealed class SortedNames
         for (var i = first < 0 ? ~first : first; i < names.Count && interval.Contains(names[i]); i++)
         {
             if (bytes >= maxBytes)
-                return new SubscriptionPage([], page, HasMore: true);
+                return new SubscriptionResult([], page, HasMore: true);
             page.Add(names[i]);
             bytes += page[^1].Length + OverheadBytes;
         }
-        return new SubscriptionPage([], page, HasMore: false);
+        return new SubscriptionResult([], page, HasMore: false);
     }
 }

@@ -10,7 +10,7 @@ namespace Firecloud.Server.Resp.Scripts;
 /// Aborts a Lua library function that has exceeded its time slice, so that it can be restarted as a <see cref="LongCall"/>.
 /// </summary>
 #pragma warning disable CA1032, CA1064 // The exception never leaves the interpreter.
-internal sealed class SliceEndedException : Exception;
+internal sealed class TimeSliceEndedException : Exception;
 #pragma warning restore CA1032, CA1064
 
 /// <summary>
@@ -117,7 +117,7 @@ internal sealed class LuaBudget(long maxInstructions)
         if (LongCall is not null)
             LongCall.Pause();
         else if (MayRestart && overdueTicks > SliceTicks)
-            throw new SliceEndedException();
+            throw new TimeSliceEndedException();
     }
 
     /// <summary>Makes Lua call the debug hook before it executes the next instruction.</summary>

@@ -128,7 +128,7 @@ internal sealed unsafe class LuaHeap : IDisposable
         {
             _spares.RemoveAt(0);
             _bytesByMapping.Remove(address);
-            NativePages.Unmap(address, bytes);
+            VirtualMemory.Unmap(address, bytes);
             Bytes -= bytes;
         }
     }
@@ -137,7 +137,7 @@ internal sealed unsafe class LuaHeap : IDisposable
     public void Dispose()
     {
         foreach (var (address, bytes) in _bytesByMapping)
-            NativePages.Unmap(address, bytes);
+            VirtualMemory.Unmap(address, bytes);
         _bytesByMapping.Clear();
         Bytes = 0;
     }
@@ -283,7 +283,7 @@ internal sealed unsafe class LuaHeap : IDisposable
         }
         Trim(Math.Max(UsedBytes + MaxSpareBytes, Bytes - bytes));
         // Any mapping with the size of a chunk can become a chunk later.
-        var address = NativePages.Map(bytes, bytes == ChunkBytes ? ChunkBytes : Environment.SystemPageSize);
+        var address = VirtualMemory.Map(bytes, bytes == ChunkBytes ? ChunkBytes : Environment.SystemPageSize);
         _bytesByMapping.Add(address, bytes);
         Bytes += bytes;
         UsedBytes += bytes;

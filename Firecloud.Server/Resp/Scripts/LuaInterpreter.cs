@@ -285,14 +285,14 @@ internal sealed unsafe class LuaInterpreter : IDisposable
             _stack.Entries.Clear();
             // Force a time slice check, because throwing an exception takes as long as thousands of Lua instructions.
             _budget.Interrupt();
-            if (e is not (SliceEndedException or LuaErrorException))
+            if (e is not (TimeSliceEndedException or LuaErrorException))
             {
                 // The stack must stay as it is, because removing the to-be-closed value of a TableShift would run Lua code.
                 _budget.Stop(e);
                 return 0;
             }
             lua_settop(_thread, _stack.Count);
-            if (e is SliceEndedException)
+            if (e is TimeSliceEndedException)
                 return RequestRestart(function, instructions);
             PushString(_thread, Encoding.Latin1.GetBytes(e.Message));
             Raise();

@@ -40,7 +40,7 @@ public class ReReplicationTests
     [InlineData("tt-", false)]
     public void ReReplication_reads_only_keys_whose_latest_version_lacks_a_quorum(string memberStates, bool expectsGet)
     {
-        var reReplication = CreateWithPages(memberStates, Epoch);
+        var reReplication = CreateWithSlices(memberStates, Epoch);
         Assert.Equal(expectsGet ? 1 : 0, reReplication.Gets.Count);
         Assert.Equal(!expectsGet, reReplication.IsDone);
         foreach (var get in reReplication.Gets.ToArray())
@@ -51,12 +51,12 @@ public class ReReplicationTests
     // A member that has not yet entered the current epoch can still accept writes under the old configuration, so its scan
     // results may be incomplete.
     [Fact]
-    public void ReReplication_ignores_a_page_from_an_earlier_epoch() => Assert.False(CreateWithPages("vv-", Epoch - 1).IsDone);
+    public void ReReplication_ignores_a_page_from_an_earlier_epoch() => Assert.False(CreateWithSlices("vv-", Epoch - 1).IsDone);
 
     [Fact]
     public void ReReplication_retries_reading_a_key_when_the_read_is_refused()
     {
-        var reReplication = CreateWithPages("v--", Epoch);
+        var reReplication = CreateWithSlices("v--", Epoch);
         var get = Assert.Single(reReplication.Gets);
         reReplication.Gets.Clear();
         get.Complete(OperationResult.Refused(RefusalCode.NoQuorum, "none"));
@@ -90,9 +90,9 @@ public class ReReplicationTests
         var reReplication = Start();
         for (var now = 0; now <= 3000; now += 50)
             reReplication.OnTick(now, activeMembers: [0, 1, 2]);
-        Assert.InRange(reReplication.PageRequests.Count, 2, 9);
+        Assert.InRange(reReplication.SliceRequests.Count, 2, 9);
 
-        reReplication.PageRequests.RemoveRange(1, reReplication.PageRequests.Count - 1);
+        reReplication.SliceRequests.RemoveRange(1, reReplication.SliceRequests.Count - 1);
         Serve(reReplication);
 
         Assert.True(reReplication.IsDone);
@@ -103,12 +103,12 @@ public class ReReplicationTests
     {
         Store(3, 0);
         var (earlier, reReplication) = (Start(), Start());
-        foreach (var (member, request) in earlier.PageRequests)
-            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), [], false) { Hash = 0 });
-        var firstRound = reReplication.PageRequests.ToArray();
+        foreach (var (member, request) in earlier.SliceRequests)
+            reReplication.OnSlice(new(member, Epoch, request.Nonce, new(3), [], false) { Hash = 0 });
+        var firstRound = reReplication.SliceRequests.ToArray();
         Serve(reReplication, rounds: 1);
         foreach (var (member, request) in firstRound)
-            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), [], false) { Hash = 0 });
+            reReplication.OnSlice(new(member, Epoch, request.Nonce, new(3), [], false) { Hash = 0 });
         Serve(reReplication);
         Assert.Equal(_keys, reReplication.Gets.Select(get => get.Key));
     }
@@ -152,7 +152,7 @@ public class ReReplicationTests
 
         _stores[0].CrashVector = _stores[1].CrashVector;
         reReplication.OnTick(500, [0, 1]);
-        Assert.Equal(0, Assert.Single(reReplication.PageRequests).Member);
+        Assert.Equal(0, Assert.Single(reReplication.SliceRequests).Member);
         Serve(reReplication);
         Assert.True(reReplication.IsDone);
     }
@@ -184,7 +184,7 @@ public class ReReplicationTests
         var started = Assert.IsType<ReReplication>(reconfigurator.ReReplication);
 
         reconfigurator.OnTick(1, [0, 1, 2]);
-        Assert.Empty(reconfigurator.PageRequests);
+        Assert.Empty(reconfigurator.SliceRequests);
         reconfigurator.OnTick(2, others);
 
         Assert.Same(started, reconfigurator.ReReplication);
@@ -215,7 +215,7 @@ public class ReReplicationTests
 
     private ReReplication Start()
     {
-        var reReplication = new ReReplication(Changed, 0, new StreamLimits(PageRecords: 1), _random, Rules.Protocol);
+        var reReplication = new ReReplication(Changed, 0, new StreamLimits(SliceRecords: 1), _random, Rules.Protocol);
         reReplication.OnTick(0, activeMembers: [0, 1, 2]);
         return reReplication;
     }
@@ -234,16 +234,16 @@ public class ReReplicationTests
     {
         for (; rounds > 0; rounds--)
         {
-            var requests = reReplication.PageRequests.ToArray();
-            reReplication.PageRequests.Clear();
+            var requests = reReplication.SliceRequests.ToArray();
+            reReplication.SliceRequests.Clear();
             foreach (var (member, request) in requests)
-                reReplication.OnPage(Make.Page(_stores[member], ThreeMembers, member, request, 1 << 20) with { Epoch = epoch });
+                reReplication.OnSlice(Make.Slice(_stores[member], ThreeMembers, member, request, 1 << 20) with { Epoch = epoch });
         }
     }
 
     // Creates a ReReplication and serves the pages of a single key. memberStates has one character per member: 'v' for a
     // value, 'h' for a value copied by repair, 't' for a tombstone and '-' for no record.
-    private ReReplication CreateWithPages(string memberStates, uint epoch)
+    private ReReplication CreateWithSlices(string memberStates, uint epoch)
     {
         foreach (var (member, state) in memberStates.Index().Where(pair => pair.Item != '-'))
         {

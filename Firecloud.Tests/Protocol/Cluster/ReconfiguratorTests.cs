@@ -161,10 +161,10 @@ public class ReconfiguratorTests
                     return;
                 request.Complete(result);
             }
-            while (reconfigurator.PageRequests is [var (member, request), ..])
+            while (reconfigurator.SliceRequests is [var (member, request), ..])
             {
-                reconfigurator.ReReplication!.PageRequests.RemoveAt(0);
-                reconfigurator.OnPage(new(member, Installed.Configuration.Epoch, request.Nonce, new(4), [], false) { Hash = 0 });
+                reconfigurator.ReReplication!.SliceRequests.RemoveAt(0);
+                reconfigurator.OnSlice(new(member, Installed.Configuration.Epoch, request.Nonce, new(4), [], false) { Hash = 0 });
             }
             if (reconfigurator.PendingUpdate is { } update)
                 Install(update);

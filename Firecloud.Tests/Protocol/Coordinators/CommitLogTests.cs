@@ -22,7 +22,7 @@ public sealed class CommitLogTests
 
     private static readonly Key A = FindKey(shard: 1);
     private static readonly Key B = FindKey(shard: 2);
-    private static readonly Operation ReadBoth = SnapshotRead.TryCreate([A, B], map: null)!;
+    private static readonly Operation ReadBoth = AtomicRead.TryCreate([A, B], map: null)!;
     private static readonly UInt128 SlotName = (UInt128)B.HashSlot << 96;
     private static readonly Key Slot = TransactionKeys.ForSlot(SlotName);
 
@@ -94,7 +94,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Gets_and_snapshot_reads_on_different_shards_share_one_ballot_confirmation()
+    public void Gets_and_atomic_reads_on_different_shards_share_one_ballot_confirmation()
     {
         var sent = _owner.Submit(
             Make.Request(901, Operation.Get, key: A),
@@ -118,14 +118,14 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Snapshot_read_waits_for_a_commit_that_has_been_sent()
+    public void Atomic_read_waits_for_a_commit_that_has_been_sent()
     {
         _owner.Send(Slot, _owner.PrepareCommit("new", [A, B]));
         Assert.Equal("new new", Show(_owner.Run(A, ReadBoth)));
     }
 
     [Fact]
-    public void Snapshot_read_waits_for_a_write_that_has_been_sent()
+    public void Atomic_read_waits_for_a_write_that_has_been_sent()
     {
         _owner.Send(B, Make.Put("new"));
         var read = _owner.Send(A, ReadBoth);
@@ -136,7 +136,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Snapshot_read_returns_old_values_without_waiting_for_unsent_writes_or_in_memory_locks()
+    public void Atomic_read_returns_old_values_without_waiting_for_unsent_writes_or_in_memory_locks()
     {
         _owner.PrepareCommit("locked", [A]);
         _owner.Submit(Make.Request(901, Make.Put("new"), _owner.GetBallot(B), key: B), Make.Request(902, ReadBoth, key: A));
@@ -145,7 +145,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Snapshot_read_waits_for_a_queued_write_that_was_first_sent_by_a_retransmission()
+    public void Atomic_read_waits_for_a_queued_write_that_was_first_sent_by_a_retransmission()
     {
         _owner.Proposer.Submit(Make.Request(901, Make.Put("new"), _owner.GetBallot(B), key: B), LocalOrigin.Instance);
         _owner.Proposer.Context.Calls.Retransmit([1], sentUntilMs: long.MaxValue, droppingValues: []);
@@ -153,7 +153,7 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Snapshot_read_is_served_by_the_new_owner_and_redirected_by_the_old_owner()
+    public void Atomic_read_is_served_by_the_new_owner_and_redirected_by_the_old_owner()
     {
         var next = TakeOver(1);
         next.Run(B, Make.Put("new"));
@@ -162,10 +162,10 @@ public sealed class CommitLogTests
     }
 
     [Theory, InlineData("locked"), InlineData("large")]
-    public void Snapshot_read_is_declined_if_a_key_is_locked_or_its_value_is_too_large(string state)
+    public void Atomic_read_is_declined_if_a_key_is_locked_or_its_value_is_too_large(string state)
     {
         var acquire = TransactionStep.CreateLock(new TransactionLock(_owner.Attempt, default, 1, 250), 1);
-        _owner.Run(B, state == "locked" ? acquire : Operation.Put(new byte[SnapshotRead.MaxBytes]));
+        _owner.Run(B, state == "locked" ? acquire : Operation.Put(new byte[AtomicRead.MaxBytes]));
         Assert.True(_owner.Run(A, ReadBoth) is { Status: ReplyStatus.Done, Records: null });
     }
 
@@ -363,14 +363,14 @@ public sealed class CommitLogTests
     }
 
     [Fact]
-    public void Page_lists_a_marked_key_that_has_no_record()
+    public void Slice_lists_a_marked_key_that_has_no_record()
     {
         var absent = new Key("new key");
         _owner.Send(Slot, _owner.PrepareCommit("new", [absent]));
         _owner.DeliverLog(0, 1);
-        var request = new RangePageRequest(0, 1, KeyInterval.All, IsReverse: false, 100, RangePageContent.Keys);
+        var request = new RangeSliceRequest(0, 1, KeyInterval.All, IsReverse: false, 100, RangeSliceContent.Keys);
 
-        var page = RangePageServer.ReadPage(
+        var page = RangeSliceServer.ReadSlice(
             _replicas.Stores[1],
             _replicas.Configuration,
             1,
@@ -391,8 +391,8 @@ public sealed class CommitLogTests
         var placeholder = new Record { Version = stored.Version, Value = [] };
         var merge = new KeyMerge(Rules.Protocol);
 
-        merge.Add(PageEntry.FromRecord(A, new StoredRecord(placeholder, IsUnaccepted: true)) with { Value = [] }, [2]);
-        merge.Add(PageEntry.FromRecord(A, new StoredRecord(stored, IsUnaccepted: false)) with { Value = stored.Value }, [0, 1]);
+        merge.Add(SliceEntry.FromRecord(A, new StoredRecord(placeholder, IsUnaccepted: true)) with { Value = [] }, [2]);
+        merge.Add(SliceEntry.FromRecord(A, new StoredRecord(stored, IsUnaccepted: false)) with { Value = stored.Value }, [0, 1]);
 
         var merged = merge.GetResult(A, new Votes([2, 1, 1, 1]));
         Assert.Equal(value is null ? null : true, merged?.IsDecided);

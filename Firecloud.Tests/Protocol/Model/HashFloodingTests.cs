@@ -53,14 +53,14 @@ public sealed class HashFloodingTests
     {
         var store = CountingStore.Wrap(CreateFilledStore(10_000));
         var configuration = Make.Configuration();
-        var request = new RangePageRequest(0, 1, KeyInterval.All, false, 1000, RangePageContent.Keys) { InLeafOrder = true };
-        var page = Make.Page(store.Proxy, configuration, 0, request, 48 << 10);
+        var request = new RangeSliceRequest(0, 1, KeyInterval.All, false, 1000, RangeSliceContent.Keys) { InLeafOrder = true };
+        var page = Make.Slice(store.Proxy, configuration, 0, request, 48 << 10);
         Assert.Equal(64, page.Entries.Count);
         Assert.InRange(store.ListedKeys, page.Entries.Count, page.Entries.Count + 40);
         Assert.True(page.HasMore);
 
         var rest = new RangeOrder(IsReverse: false, IsByLeaf: true, Shards: 1).After(request.Interval, page.Entries[^1].Key)!;
-        var next = Make.Page(store.Proxy, configuration, 0, request with { Interval = rest }, 48 << 10);
+        var next = Make.Slice(store.Proxy, configuration, 0, request with { Interval = rest }, 48 << 10);
         Assert.InRange(store.ListedKeys, 128, 128 + 80);
         Assert.Equal(
             Enumerable.Range(0, 10_000).Select(CollidingKey).Order(Key.ByBytes).Take(128),

@@ -59,7 +59,7 @@ public class RangeMergeTests
         foreach (var key in (string[])["j", "k1", "k2", "l"])
             _harness.Store(key, "v");
         _harness.Start(Request(limit: 2));
-        var pages = _harness.TakePages();
+        var pages = _harness.TakeSlices();
         Assert.Equal([(0, false), (Self, true)], pages.Select(page => (page.From, page.Entries[0].Value is not null)));
         _harness.Deliver(pages);
         var response = _harness.Finish();
@@ -149,7 +149,7 @@ public class RangeMergeTests
     {
         var request = new RangeRequest(KeyInterval.All, 1, TimeoutMs) { InLeafOrder = true };
         var read = new RangeRead(request, RangeScope.Unrestricted, default!, Flow.Local, 0, shards: 16384);
-        Assert.Equal(LeafOrder.GetInterval(0, 4096), read.CreatePageRequest(Self, 0).Interval);
+        Assert.Equal(LeafOrder.GetInterval(0, 4096), read.CreateSliceRequest(Self, 0).Interval);
     }
 
     [Fact]

@@ -25,10 +25,10 @@ public class RangeReaderTests
     public void Reader_repeats_a_round_when_a_member_reports_a_new_gap_number()
     {
         _harness.Start(Request());
-        _harness.Deliver(_harness.TakePages().Select(page => page with { GapNumber = (ulong)page.From }));
+        _harness.Deliver(_harness.TakeSlices().Select(page => page with { GapNumber = (ulong)page.From }));
         Assert.Empty(_harness.Reader.Responses);
 
-        _harness.Deliver(_harness.TakePages().Select(page => page with { GapNumber = (ulong)page.From }));
+        _harness.Deliver(_harness.TakeSlices().Select(page => page with { GapNumber = (ulong)page.From }));
 
         Assert.Equal(AllKeys, Describe(_harness.Finish().Entries));
     }
@@ -37,15 +37,15 @@ public class RangeReaderTests
     public void Reader_queries_the_other_members_when_a_page_is_lost()
     {
         _harness.Start(Request());
-        _harness.Deliver(_harness.TakePages().Where(page => page.From == Self));
+        _harness.Deliver(_harness.TakeSlices().Where(page => page.From == Self));
         _harness.Advance(49);
-        Assert.Empty(_harness.TakePages());
+        Assert.Empty(_harness.TakeSlices());
         _harness.Advance(1);
-        Assert.Equal([0, 2, 3], _harness.TakePages().Select(page => page.From));
+        Assert.Equal([0, 2, 3], _harness.TakeSlices().Select(page => page.From));
         _harness.Advance(399);
-        Assert.Empty(_harness.TakePages());
+        Assert.Empty(_harness.TakeSlices());
         _harness.Advance(1);
-        _harness.Deliver(_harness.TakePages().Where(page => page.From != 0));
+        _harness.Deliver(_harness.TakeSlices().Where(page => page.From != 0));
         Assert.Equal(AllKeys, Describe(_harness.Finish().Entries));
     }
 
@@ -60,10 +60,10 @@ public class RangeReaderTests
         for (var i = 3; i < 8; i++)
             _harness.Store($"k{i}", "v", 1, 0, 2, 3);
         _harness.Start(Request());
-        _harness.Deliver(_harness.TakePages());
+        _harness.Deliver(_harness.TakeSlices());
         Assert.Empty(_harness.Reader.Gets);
         if (othersRespond)
-            _harness.Deliver(_harness.TakePages());
+            _harness.Deliver(_harness.TakeSlices());
         else
             _harness.Advance(50);
         Assert.Equal(expectedGets, _harness.Reader.Gets.Count);
@@ -75,7 +75,7 @@ public class RangeReaderTests
     {
         _harness.Reader.SetView(AllMembers, [0], 0);
         _harness.Start(Request());
-        Assert.Equal([1, 2, 3], _harness.TakePages().Select(page => page.From));
+        Assert.Equal([1, 2, 3], _harness.TakeSlices().Select(page => page.From));
     }
 
     [Fact]
@@ -90,7 +90,7 @@ public class RangeReaderTests
     public void Reader_counts_a_duplicated_page_once_and_ignores_the_pages_of_earlier_reads()
     {
         _harness.Start(Request());
-        var pages = _harness.TakePages();
+        var pages = _harness.TakeSlices();
         _harness.Deliver(pages[0], pages[0], pages[0]);
         Assert.Empty(_harness.Reader.Responses);
         _harness.Deliver(pages[1], pages[1]);
@@ -112,7 +112,7 @@ public class RangeReaderTests
     public void Reader_ignores_an_invalid_page(string fault)
     {
         _harness.Start(Request());
-        var pages = _harness.TakePages();
+        var pages = _harness.TakeSlices();
         var (first, second) = (pages[0].Entries[0], pages[0].Entries[1]);
         var invalid = fault switch
         {
@@ -135,7 +135,7 @@ public class RangeReaderTests
         _harness.Store("k3", "lost", 1, 0);
         _harness.Stores[Self].CrashVector = new CrashVector([1, 0, 0, 0]);
         _harness.Start(Request());
-        _harness.Deliver(_harness.TakePages());
+        _harness.Deliver(_harness.TakeSlices());
         Assert.Empty(_harness.Reader.Responses);
         _harness.Advance(50);
         Assert.Equal(AllKeys, Describe(_harness.Finish().Entries));
@@ -146,12 +146,12 @@ public class RangeReaderTests
     public void Reader_restarts_a_round_when_the_epoch_changes()
     {
         _harness.Start(Request());
-        var oldPages = _harness.TakePages();
+        var oldPages = _harness.TakeSlices();
         _harness.Deliver(oldPages[0]);
         _harness.Configuration = new ConfigurationRecord(_harness.Configuration).WithEpoch(2).Configuration;
         _harness.Reader.SetConfiguration(_harness.Configuration, 0);
         _harness.Deliver(oldPages);
-        Assert.Equal((0, 0), (_harness.Reader.Responses.Count, _harness.Reader.PageRequests.Count));
+        Assert.Equal((0, 0), (_harness.Reader.Responses.Count, _harness.Reader.SliceRequests.Count));
         _harness.Reader.SetView(AllMembers, [], 0);
         Assert.Equal(AllKeys, Describe(_harness.Finish().Entries));
     }
@@ -160,12 +160,12 @@ public class RangeReaderTests
     public void Read_is_refused_when_no_quorum_returns_within_the_grace_period()
     {
         _harness.Start(Request());
-        _harness.TakePages();
+        _harness.TakeSlices();
         _harness.Advance(2000);
-        _harness.TakePages();
+        _harness.TakeSlices();
         _harness.Reader.SetView([1, 2], [], _harness.NowMs);
         _harness.Advance(QuorumGraceMs - 1);
-        _harness.TakePages();
+        _harness.TakeSlices();
         Assert.Empty(_harness.Reader.Responses);
         _harness.Advance(1);
         var refusal = _harness.Finish().Refusal!.Value;
@@ -178,7 +178,7 @@ public class RangeReaderTests
         _harness.Reader.SetView([], [], 0);
         _harness.Start(Request());
         _harness.Advance(QuorumGraceMs - 1);
-        Assert.Empty(_harness.TakePages());
+        Assert.Empty(_harness.TakeSlices());
         _harness.Reader.SetView(AllMembers, [], _harness.NowMs);
         Assert.Equal(AllKeys, Describe(_harness.Finish().Entries));
     }
@@ -198,7 +198,7 @@ public class RangeReaderTests
         _harness.Store("k1", "unchosen", 2, 0);
         _harness.Start(Request());
         if (waitsForGet)
-            _harness.Deliver(_harness.TakePages());
+            _harness.Deliver(_harness.TakeSlices());
         _harness.Advance(TimeoutMs - 1);
         Assert.Empty(_harness.Reader.Responses);
         _harness.Advance(1);
@@ -220,7 +220,7 @@ public class RangeReaderTests
     {
         for (var i = 0; i < 3; i++)
             _harness.Start(Request() with { Interval = LeafOrder.GetInterval(0, 1), InLeafOrder = true });
-        Assert.Single(_harness.Reader.PageRequests.DistinctBy(r => r.Request.Nonce));
+        Assert.Single(_harness.Reader.SliceRequests.DistinctBy(r => r.Request.Nonce));
         _harness.DeliverAll();
         Assert.Equal(3, _harness.Reader.Responses.Count(r => r.Response.Refusal is null));
     }
@@ -233,8 +233,8 @@ public class RangeReaderTests
         _harness.Start(scan);
         _harness.Start(scan);
         _harness.Start(scan with { Interval = rest });
-        _harness.Deliver(_harness.TakePages());
-        Assert.Equal(rest, _harness.Reader.PageRequests[0].Request.Interval);
+        _harness.Deliver(_harness.TakeSlices());
+        Assert.Equal(rest, _harness.Reader.SliceRequests[0].Request.Interval);
     }
 
     [Fact]
@@ -243,7 +243,7 @@ public class RangeReaderTests
         for (var i = 0; i < 1100; i++)
             _harness.Store($"k0{i:D4}", "v");
         _harness.Start(Request());
-        _harness.Deliver(_harness.TakePages());
+        _harness.Deliver(_harness.TakeSlices());
         _harness.Advance(TimeoutMs);
         var response = _harness.Finish();
         Assert.Equal((1024, Prefix.After("k01023"u8, false)), (response.Entries.Count, response.Remaining));
@@ -254,7 +254,7 @@ public class RangeReaderTests
     {
         _harness.Store("k2", "unchosen", 2, 0);
         _harness.Start(Request());
-        _harness.Deliver(_harness.TakePages());
+        _harness.Deliver(_harness.TakeSlices());
         _harness.Reader.OnGetCompleted(Assert.Single(_harness.Reader.Gets), OperationResult.Refused(RefusalCode.Busy, "busy"), 0);
         Assert.Equal(RefusalCode.Busy, _harness.Finish().Refusal?.Reason);
     }
@@ -275,7 +275,7 @@ public class RangeReaderTests
     public void Reader_completes_an_empty_interval_without_querying_the_replicas()
     {
         _harness.Start(Request() with { Interval = new([0x6B], [0x6B]) });
-        Assert.Empty(_harness.TakePages());
+        Assert.Empty(_harness.TakeSlices());
         Assert.True(_harness.Finish() is { Entries: [], Remaining: null, Refusal: null });
     }
 
@@ -286,7 +286,7 @@ public class RangeReaderTests
             _harness.Start(Request(), "greedy");
         Assert.Equal(2048, _harness.Reader.Responses.Count);
         Assert.All(_harness.Reader.Responses, r => Assert.Equal(RefusalCode.Busy, r.Response.Refusal?.Reason));
-        Assert.Equal(3, _harness.Reader.PageRequests.DistinctBy(r => r.Request.Nonce).Count());
+        Assert.Equal(3, _harness.Reader.SliceRequests.DistinctBy(r => r.Request.Nonce).Count());
         _harness.Reader.Responses.Clear();
 
         _harness.Start(Request(), "modest");

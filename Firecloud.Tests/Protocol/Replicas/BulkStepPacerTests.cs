@@ -54,16 +54,16 @@ public class BulkStepPacerTests
         var read = new ReplicaItem(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null);
         replica.OnRequest(new ReplicaRequest(0, 1, 7, [.. Enumerable.Repeat(read, 1000)]));
 
-        Assert.Equal([1ul], Request(1, PageReader.BulkClient));
-        Assert.Empty(Request(2, PageReader.BulkClient));
-        Assert.Equal([3ul], Request(3, PageReader.Client));
+        Assert.Equal([1ul], Request(1, SliceReader.BulkClient));
+        Assert.Empty(Request(2, SliceReader.BulkClient));
+        Assert.Equal([3ul], Request(3, SliceReader.Client));
         _nowMicros += 100_000;
-        Assert.Equal([4ul, 2ul], Request(4, PageReader.Client));
+        Assert.Equal([4ul, 2ul], Request(4, SliceReader.Client));
 
-        IEnumerable<ulong> Request(ulong nonce, PageReader reader)
+        IEnumerable<ulong> Request(ulong nonce, SliceReader reader)
         {
-            replica.OnRangePageRequest(new(0, nonce, KeyInterval.All, false, 1, RangePageContent.Keys) { Reader = reader });
-            return replica.Flush().Immediate.Select(m => m.Message).OfType<RangePage>().Select(page => page.Nonce);
+            replica.OnRangeSliceRequest(new(0, nonce, KeyInterval.All, false, 1, RangeSliceContent.Keys) { Reader = reader });
+            return replica.Flush().Immediate.Select(m => m.Message).OfType<RangeSlice>().Select(page => page.Nonce);
         }
     }
 
@@ -73,7 +73,7 @@ public class BulkStepPacerTests
         var ranges = new RangeHarness();
         for (var i = 0; i < 10; i++)
             ranges.Start(RangeHarness.Request() with { IsBulk = true });
-        var pacedPages = ranges.TakePages();
+        var pacedPages = ranges.TakeSlices();
         ranges.Start(RangeHarness.Request());
         ranges.DeliverAll();
         Assert.Null(Assert.Single(ranges.Reader.Responses).Response.Refusal);

@@ -18,7 +18,7 @@ public class LargeLeafTests
         .. Enumerable.Range(0, 999_999).Where(number => ReplicaGroup.KeyOf(number).Leaf < 2).Take(StoredKeys + 400),
     ];
 
-    private readonly ReplicaGroup _group = new(pageRecords: 200, countsReads: true);
+    private readonly ReplicaGroup _group = new(sliceRecords: 200, countsReads: true);
 
     public LargeLeafTests() => _group.Put([0, 1, 2, 3], Keys[..StoredKeys]);
 
@@ -130,8 +130,8 @@ public class LargeLeafTests
         var store = CountingStore.Wrap(_group.Stores[0]);
         _group.Stores[0].StoreRecord(0, key, new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1), "v"), false));
         var interval = LeafOrder.GetInterval(key.Leaf, key.Leaf + 1) with { Start = LeafOrder.GetPosition(key, 1) };
-        var request = new RangePageRequest(0, 1, interval, false, 10, RangePageContent.Keys) { InLeafOrder = true };
-        var page = Make.Page(store.Proxy, Make.Configuration(), 0, request, 48 << 10);
+        var request = new RangeSliceRequest(0, 1, interval, false, 10, RangeSliceContent.Keys) { InLeafOrder = true };
+        var page = Make.Slice(store.Proxy, Make.Configuration(), 0, request, 48 << 10);
         Assert.Equal((key, 0), (Assert.Single(page.Entries).Key, store.ListedKeys));
     }
 }

@@ -22,7 +22,7 @@ public class RecoveryTests
     public void Each_record_is_transferred_once_if_the_members_agree()
     {
         Finish(_group.StartRecovery());
-        Assert.Equal(KeyCount, _group.Pages.Sum(page => page.Entries.Count));
+        Assert.Equal(KeyCount, _group.Pages.Sum(slice => slice.Entries.Count));
     }
 
     [Fact]
@@ -51,19 +51,19 @@ public class RecoveryTests
     public void Slow_member_does_not_delay_recovery_if_the_other_members_agree(int member)
     {
         _group.Put([0, 1, 2], Enumerable.Range(KeyCount, 700));
-        var delayed = new Queue<RangePage>();
-        _group.PageFilter = page =>
+        var delayed = new Queue<RangeSlice>();
+        _group.SliceFilter = slice =>
         {
-            if (page.From == member)
-                delayed.Enqueue(page);
-            return page.From != member;
+            if (slice.From == member)
+                delayed.Enqueue(slice);
+            return slice.From != member;
         };
         var recovery = _group.StartRecovery();
         for (var i = 0; i < 8; i++)
         {
             _group.RunFor(300);
-            while (delayed.TryDequeue(out var page))
-                _group.Observed.TryHandle(page);
+            while (delayed.TryDequeue(out var slice))
+                _group.Observed.TryHandle(slice);
         }
         Assert.True(recovery.IsDone);
         _group.AssertConverged();
@@ -76,14 +76,14 @@ public class RecoveryTests
         for (var member = 0; member < 3; member++)
             _group.Restart(member);
         Finish(recovery);
-        Assert.InRange(_group.Pages.Sum(page => page.Entries.Count), KeyCount, KeyCount + 60);
+        Assert.InRange(_group.Pages.Sum(slice => slice.Entries.Count), KeyCount, KeyCount + 60);
     }
 
     [Fact]
     public void Recovery_ignores_late_and_duplicate_pages()
     {
-        _group.PageFilter = page =>
-            _group.Observed.TryHandle(_group.Pages[_group.Pages.Count / 2]) && _group.Observed.TryHandle(page);
+        _group.SliceFilter = slice =>
+            _group.Observed.TryHandle(_group.Pages[_group.Pages.Count / 2]) && _group.Observed.TryHandle(slice);
         Finish(_group.StartRecovery());
     }
 
@@ -91,7 +91,7 @@ public class RecoveryTests
     public void Recovery_repeats_the_requests_whose_pages_are_lost()
     {
         var random = new Random(1);
-        _group.PageFilter = _ => random.Next(3) > 0;
+        _group.SliceFilter = _ => random.Next(3) > 0;
         Finish(_group.StartRecovery());
     }
 
@@ -153,8 +153,8 @@ public class RecoveryTests
         var recovery = _group.StartRecovery();
         _group.Observed.DiskSpace = new DiskSpaceStatus(true, false, 0);
         _group.RunFor(5000);
-        // The first page has one record, and each further one has two.
-        Assert.Equal(2 * RecordStream.MaxRounds - 1, _group.Pages.Sum(page => page.Entries.Count));
+        // The first slice has one record, and each further one has two.
+        Assert.Equal(2 * RecordStream.MaxRounds - 1, _group.Pages.Sum(slice => slice.Entries.Count));
         _group.Observed.DiskSpace = DiskSpaceStatus.NoDisk;
         Finish(recovery);
     }
@@ -166,7 +166,7 @@ public class RecoveryTests
         group.Put([0, 1, 2], Enumerable.Range(0, 10), value: new string('v', 500_000));
         var recovery = group.StartRecovery();
         group.RunUntil(() => recovery.IsDone);
-        Assert.Equal(3, group.Pages.Max(page => page.Entries.Count));
+        Assert.Equal(3, group.Pages.Max(slice => slice.Entries.Count));
     }
 
     [Theory]
@@ -375,7 +375,7 @@ public class RecoveryTests
         _group.SlowExchangeMs = 25;
         var recovery = _group.StartRecovery();
 
-        // The 200 pages would need 10 s at one page per round trip.
+        // The 200 slices would need 10 s at one slice per round trip.
         _group.RunUntil(() => recovery.IsDone, timeoutMs: 4000);
 
         _group.AssertConverged();
@@ -384,15 +384,15 @@ public class RecoveryTests
     [Fact]
     public void Following_page_matches_only_a_predecessor_that_ends_at_the_same_key()
     {
-        var request = new RangePageRequest(3, 1, KeyInterval.All, false, 20, RangePageContent.Records) { FollowingPages = 1 };
+        var request = new RangeSliceRequest(3, 1, KeyInterval.All, false, 20, RangeSliceContent.Records) { FollowingSlices = 1 };
 
-        Assert.Equal(GetNonce(pageRecords: 10), GetNonce(pageRecords: 10));
-        Assert.NotEqual(GetNonce(pageRecords: 10), GetNonce(pageRecords: 11));
+        Assert.Equal(GetNonce(sliceRecords: 10), GetNonce(sliceRecords: 10));
+        Assert.NotEqual(GetNonce(sliceRecords: 10), GetNonce(sliceRecords: 11));
 
-        ulong GetNonce(int pageRecords)
+        ulong GetNonce(int sliceRecords)
         {
-            var limited = request with { MaxRecords = pageRecords };
-            return request.GetFollowing(Make.Page(_group.Stores[0], Make.Configuration(), 0, limited, 1 << 20))!.Nonce;
+            var limited = request with { MaxRecords = sliceRecords };
+            return request.GetFollowing(Make.Slice(_group.Stores[0], Make.Configuration(), 0, limited, 1 << 20))!.Nonce;
         }
     }
 

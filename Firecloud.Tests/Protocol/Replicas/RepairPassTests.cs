@@ -9,7 +9,7 @@ public class RepairPassTests
     private const int KeyCount = 5000;
     private const int Shards = 32;
 
-    private readonly ReplicaGroup _group = new(Shards, pageRecords: 100);
+    private readonly ReplicaGroup _group = new(Shards, sliceRecords: 100);
 
     public RepairPassTests() => _group.Put([0, 1, 2, 3], Enumerable.Range(0, KeyCount));
 

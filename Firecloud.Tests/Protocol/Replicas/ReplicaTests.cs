@@ -99,14 +99,14 @@ public class ReplicaTests
     public void ReReplication_page_request_waits_for_a_disk_sync_and_is_not_displaced_by_client_range_reads()
     {
         for (var nonce = 0ul; nonce < 10; nonce++)
-            _replica.OnRangePageRequest(
-                PageRequest(nonce, KeyInterval.All) with
+            _replica.OnRangeSliceRequest(
+                SliceRequest(nonce, KeyInterval.All) with
                 {
-                    Reader = nonce == 0 ? PageReader.Reconfigurator : PageReader.Client,
+                    Reader = nonce == 0 ? SliceReader.Reconfigurator : SliceReader.Client,
                 }
             );
         var sent = Assert.Single(_replica.Flush().AfterSync);
-        Assert.Equal((ReplicaReceiver.Reconfigurator, 0ul), (sent.To, Assert.IsType<RangePage>(sent.Message).Nonce));
+        Assert.Equal((ReplicaReceiver.Reconfigurator, 0ul), (sent.To, Assert.IsType<RangeSlice>(sent.Message).Nonce));
     }
 
     [Fact]
@@ -114,14 +114,14 @@ public class ReplicaTests
     {
         for (var nonce = 0ul; nonce < 7; nonce++)
         {
-            var reader = nonce < 3 ? PageReader.Reconfigurator : PageReader.Replica;
-            _replica.OnRangePageRequest(PageRequest(nonce, KeyInterval.All) with { Reader = reader });
+            var reader = nonce < 3 ? SliceReader.Reconfigurator : SliceReader.Replica;
+            _replica.OnRangeSliceRequest(SliceRequest(nonce, KeyInterval.All) with { Reader = reader });
         }
 
         var served = new List<ulong>();
         while (_replica.HasOutput)
         {
-            served.AddRange(_replica.Flush().AfterSync.Select(sent => Assert.IsType<RangePage>(sent.Message).Nonce));
+            served.AddRange(_replica.Flush().AfterSync.Select(sent => Assert.IsType<RangeSlice>(sent.Message).Nonce));
             Sync();
         }
 
@@ -133,16 +133,16 @@ public class ReplicaTests
     {
         Send(0, ReplicaOperation.Accept);
         _replica.Flush();
-        Assert.True(_replica.TryHandle(PageRequest(1, KeyInterval.ForPrefix(Make.Bytes("other")))));
-        Assert.True(_replica.TryHandle(PageRequest(2, KeyInterval.All)));
+        Assert.True(_replica.TryHandle(SliceRequest(1, KeyInterval.ForPrefix(Make.Bytes("other")))));
+        Assert.True(_replica.TryHandle(SliceRequest(2, KeyInterval.All)));
         var output = _replica.Flush();
-        Assert.Equal(1ul, Assert.IsType<RangePage>(Assert.Single(output.Immediate).Message).Nonce);
+        Assert.Equal(1ul, Assert.IsType<RangeSlice>(Assert.Single(output.Immediate).Message).Nonce);
         Assert.Empty(output.AfterSync);
         Assert.Empty(_replica.Flush().Immediate); // This flush reads the second page.
         Sync();
         var sent = Assert.Single(_replica.Flush().AfterSync);
         Assert.Equal((ReplicaReceiver.RangeReader, 1), (sent.To, sent.Member));
-        Assert.Equal(Make.Key, Assert.Single(Assert.IsType<RangePage>(sent.Message).Entries).Key);
+        Assert.Equal(Make.Key, Assert.Single(Assert.IsType<RangeSlice>(sent.Message).Entries).Key);
     }
 
     // A response that depends on a promise must not be sent before the promise is durable. Mutation tests cover this rule with
@@ -227,8 +227,8 @@ public class ReplicaTests
         Assert.All(replica.Flush().AfterSync, m => Assert.IsType<IncarnationRequest>(m.Message));
         replica.OnSynced();
         replica.OnRequest(new ReplicaRequest(0, 1, Boot, [new(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null)]));
-        Assert.True(replica.TryHandle(PageRequest(1, KeyInterval.All) with { Reader = PageReader.Replica }));
-        Assert.True(replica.TryHandle(PageRequest(1, KeyInterval.All)));
+        Assert.True(replica.TryHandle(SliceRequest(1, KeyInterval.All) with { Reader = SliceReader.Replica }));
+        Assert.True(replica.TryHandle(SliceRequest(1, KeyInterval.All)));
         Assert.True(replica.Flush() is { Immediate: [], AfterSync: [] });
         Assert.False(replica.HasOutput);
         Assert.True(store.Identity.IsRecovering);
@@ -259,8 +259,8 @@ public class ReplicaTests
             new Random(7)
         );
 
-    private static RangePageRequest PageRequest(ulong nonce, KeyInterval interval) =>
-        new(1, nonce, interval, false, 9, RangePageContent.Values);
+    private static RangeSliceRequest SliceRequest(ulong nonce, KeyInterval interval) =>
+        new(1, nonce, interval, false, 9, RangeSliceContent.Values);
 
     private static IEnumerable<ulong> CallIds(IEnumerable<ReplicaMessage> messages) =>
         messages.SelectMany(m => ((ReplicaResponse)m.Message).Items).Select(i => i.CallId);

@@ -8,7 +8,7 @@ public sealed class SlowLinkTests
     private const int MaxQueueMs = 60;
     private static readonly string Value = new('v', 1000);
 
-    private readonly ReplicaGroup _group = new(pageRecords: 800, frameSize: 48 << 10, turnMs: 10_000);
+    private readonly ReplicaGroup _group = new(sliceRecords: 800, frameSize: 48 << 10, turnMs: 10_000);
 
     private double LongestQueueMs => _group.Uplinks.Max(link => link.LongestQueueMs);
 

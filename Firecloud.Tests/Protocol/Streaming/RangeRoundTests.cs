@@ -1,4 +1,4 @@
-// Tests full key scans, in which each round merges one page per replica. A round returns a key's value only if a quorum has
+// Tests full key scans, in which each round merges one slice per replica. A round returns a key's value only if a quorum has
 // accepted its latest version. The caller must read the remaining keys with a get.
 using CsCheck;
 using Firecloud.Protocol.Messages;
@@ -61,13 +61,13 @@ public class RangeRoundTests
             var bench = new ScanHarness(rules: rules);
             var owner = new OwnerHarness(bench.Replicas).BecomeOwner();
             owner.Run(1, Make.Put("v"));
-            bench.DeliverPage(3); // Member 3 returns its page while it still stores the value.
+            bench.DeliverSlice(3); // Member 3 returns its slice while it still stores the value.
             owner.Run(2, Operation.Delete());
             // All members have accepted and then purged the tombstone.
             Assert.All(bench.Replicas.Stores, s => Assert.False(s.Get(0, Make.Key).Record.Exists));
-            bench.DeliverPage(0);
-            bench.DeliverPage(1);
-            bench.DeliverPage(2);
+            bench.DeliverSlice(0);
+            bench.DeliverSlice(1);
+            bench.DeliverSlice(2);
             return Assert.Single(bench.Found);
         }
 
@@ -180,8 +180,8 @@ public class RangeRoundTests
                     owner.DeliverAll();
                     break;
                 default:
-                    if (bench.NeedsPage(member))
-                        bench.DeliverPage(member, random.Next(1, 300));
+                    if (bench.NeedsSlice(member))
+                        bench.DeliverSlice(member, random.Next(1, 300));
                     break;
             }
         }
@@ -220,7 +220,7 @@ public class RangeRoundTests
 
         public bool IsDone => _round is null;
 
-        public bool NeedsPage(int member) => !_round!.Responded.Contains(member);
+        public bool NeedsSlice(int member) => !_round!.Responded.Contains(member);
 
         public void StoreAccepted(string key, RecordVersion version, string? value, params int[] members) =>
             StoreRecord(key, Make.BlindWriteRecord(version, value), false, members);
@@ -228,15 +228,15 @@ public class RangeRoundTests
         public void StoreUnaccepted(string key, RecordVersion version, string? value, params int[] members) =>
             StoreRecord(key, Make.BlindWriteRecord(version, value), true, members);
 
-        public RangePage Read(int member, int size) =>
-            Make.Page(Replicas.Stores[member], Replicas.Configuration, member, _round!.Request, size);
+        public RangeSlice Read(int member, int size) =>
+            Make.Slice(Replicas.Stores[member], Replicas.Configuration, member, _round!.Request, size);
 
-        // The last member's page completes the round and starts the next one.
-        public void DeliverPage(int member, int size = 1000)
+        // The last member's slice completes the round and starts the next one.
+        public void DeliverSlice(int member, int size = 1000)
         {
             _round!.Add(Read(member, size));
-            Assert.False(NeedsPage(member));
-            if (Enumerable.Range(0, 4).Any(NeedsPage))
+            Assert.False(NeedsSlice(member));
+            if (Enumerable.Range(0, 4).Any(NeedsSlice))
                 return;
             var (keys, last) = _round.Merge();
             Found.AddRange(keys);
@@ -245,14 +245,14 @@ public class RangeRoundTests
 
         public List<MergedKey> Run(int size = 1000)
         {
-            for (var page = 0; !IsDone; page++)
-                DeliverPage(page % 4, size);
+            for (var slice = 0; !IsDone; slice++)
+                DeliverSlice(slice % 4, size);
             return Found;
         }
 
         private RangeRound CreateRound(KeyInterval interval)
         {
-            var request = new RangePageRequest(0, 0, interval, false, int.MaxValue, RangePageContent.Values);
+            var request = new RangeSliceRequest(0, 0, interval, false, int.MaxValue, RangeSliceContent.Values);
             return new RangeRound(request with { InLeafOrder = _order.IsByLeaf }, Replicas.Configuration, _rules);
         }
 

@@ -64,7 +64,7 @@ public sealed class UnvalidatedRefusalTests
         List<bool> validated = [];
 
         await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
-            call.RunAsync([new(GroupHarness.Key, true)], Refuse, needsSnapshot: false)
+            call.RunAsync([new(GroupHarness.Key, true)], Refuse, needsValidatedReads: false)
         );
 
         Assert.Equal([false, true], validated);

@@ -116,13 +116,13 @@ internal static class ApplicationsBench
     private static void Publish(Report report)
     {
         var tables = $"{report.ToTable().ToMarkdown()}\n{CreateCostTable(report).ToMarkdown()}";
-        PageSection.OfResults("applications").Write($"{tables}\n{report.Conditions}\n");
+        DocumentSection.OfResults("applications").Write($"{tables}\n{report.Conditions}\n");
         var summary = new Table("Per second", "Firecloud with passwords and TLS", "Other system", "Its rate");
         foreach (var (_, measured, reference) in report.Rows)
         {
             var other = reference!.Metric.Contender.Title;
             summary.Add(measured.Metric.Title, report.FormatMedian(measured), other, report.FormatMedian(reference));
         }
-        new PageSection("README.md", "applications").Write(summary.ToMarkdown());
+        new DocumentSection("README.md", "applications").Write(summary.ToMarkdown());
     }
 }

@@ -14,7 +14,7 @@ internal static class BulkBench
     )
     {
         Options = BulkOptions.All,
-        Publish = PageSection.OfResults("bulk").WriteReport,
+        Publish = DocumentSection.OfResults("bulk").WriteReport,
     };
 
     private static List<Row> CreateRows(BulkOptions options)

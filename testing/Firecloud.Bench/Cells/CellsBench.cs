@@ -72,7 +72,7 @@ internal static class CellsBench
                 $"{Format(report.Summarize(four[CellLoad.LinkUse])?.Median, "0")}%",
             ]);
         }
-        new PageSection("docs/operations/scale-out.md", "capacity").Write($"{table.ToMarkdown()}\n{report.Conditions}\n");
+        new DocumentSection("docs/operations/scale-out.md", "capacity").Write($"{table.ToMarkdown()}\n{report.Conditions}\n");
 
         static string Format(double? value, string format) => value?.ToString(format, CultureInfo.InvariantCulture) ?? "invalid";
     }

@@ -33,14 +33,14 @@ internal static class TransactionsBench
 
     private static void Publish(Report report)
     {
-        PageSection.OfResults("transactions").WriteReport(report);
+        DocumentSection.OfResults("transactions").WriteReport(report);
         var table = new Table("Across zones", "Firecloud, RESP", "etcd");
         foreach (var row in CompareWithEtcd())
         {
             var title = $"{row.Measured.Metric.Title}: {row.Measured.Quantity}";
             table.Add(title, report.FormatMedian(row.Measured), report.FormatMedian(row.Reference!));
         }
-        new PageSection("README.md", "zones").Write(table.ToMarkdown());
+        new DocumentSection("README.md", "zones").Write(table.ToMarkdown());
     }
 
     private static Row[] CompareWithEtcd()

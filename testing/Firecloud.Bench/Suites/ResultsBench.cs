@@ -25,9 +25,9 @@ internal static class ResultsBench
         Publish = Publish,
     };
 
-    public static readonly PageSection ReadmeSummary = new("README.md", "benchmark");
-    public static readonly PageSection PageSummary = PageSection.OfResults("benchmark");
-    public static readonly PageSection PageRatios = PageSection.OfResults("ratios");
+    public static readonly DocumentSection ReadmeSummary = new("README.md", "benchmark");
+    public static readonly DocumentSection PageSummary = DocumentSection.OfResults("benchmark");
+    public static readonly DocumentSection PageRatios = DocumentSection.OfResults("ratios");
 
     private const int ColdStartPuts = 20_000;
     private const string LaunchTime = "seconds until every node serves";

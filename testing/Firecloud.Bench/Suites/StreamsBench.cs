@@ -16,7 +16,7 @@ internal static class StreamsBench
         plan => CreateAppendRows(plan.Keys)
     )
     {
-        Publish = PageSection.OfResults("streams").WriteReport,
+        Publish = DocumentSection.OfResults("streams").WriteReport,
     };
 
     private const int ShortLength = 10_000;

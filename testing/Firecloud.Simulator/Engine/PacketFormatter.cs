@@ -16,7 +16,7 @@ internal static class PacketFormatter
             AnnouncementBatch m => "announces "
                 + string.Join("; ", m.Announcements.Select(a => $"shard {a.Shard} {a.Ballot} {a.Chosen}")),
             HandOverBatch m => $"hand-over with claim {m.Claim}, released: {m.HasReleased}",
-            RangePage m => $"range page {m.Nonce} [crash vector {m.CrashVector}] more={m.HasMore}: "
+            RangeSlice m => $"range page {m.Nonce} [crash vector {m.CrashVector}] more={m.HasMore}: "
                 + string.Join("; ", m.Entries.Select(e => $"{e.Key}@{e.Version}{(e.IsTombstone ? " deleted" : "")}")),
             RangeResponse { Refusal: { } refusal } => $"refusal {refusal.Reason}",
             RangeResponse m => string.Join("; ", m.Entries.Select(e => $"{e.Key}@{e.Version}={FormatValue(e.Value)}"))

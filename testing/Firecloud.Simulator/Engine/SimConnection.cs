@@ -107,7 +107,7 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         Action<List<SimCommand>, Action> execute = steps.Current.Route switch
         {
             BatchRoute.Fence => Fence,
-            BatchRoute.Snapshot => ReadSnapshot,
+            BatchRoute.AtomicRead => ReadAtomically,
             BatchRoute.Direct => SendDirect,
             _ => Submit,
         };
@@ -128,14 +128,14 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         });
     }
 
-    private void ReadSnapshot(List<SimCommand> commands, Action finished)
+    private void ReadAtomically(List<SimCommand> commands, Action finished)
     {
         var reads = commands.SelectMany(command => command.Operations).ToArray();
         // Sometimes omit the cluster map to simulate a client with a stale map, so that the owner also receives keys that belong
         // to other cells.
         var map =
             simulation.Options.ReadOnlyBatchRate > 0 && simulation.Random.OneIn(2) ? null : Node.Gateway!.Router.Placement.Map;
-        if (SnapshotRead.TryCreate(Array.ConvertAll(reads, read => read.Key), map) is not { } operation)
+        if (AtomicRead.TryCreate(Array.ConvertAll(reads, read => read.Key), map) is not { } operation)
         {
             finished();
             return;
@@ -143,11 +143,11 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         var phase = new Phase([(reads[0].Key, operation)], host.TimeoutMs);
         host.Run([phase], () =>
         {
-            var results = new Queue<OperationResult>(reads.Select((_, i) => SnapshotRead.GetResult(phase.Results[0], i)));
+            var results = new Queue<OperationResult>(reads.Select((_, i) => AtomicRead.GetResult(phase.Results[0], i)));
             var isDeclined =
-                SnapshotRead.IsDeclined(phase.Results[0])
+                AtomicRead.IsDeclined(phase.Results[0])
                 || reads.Zip(results).Any(pair => CollectionOperation.NeedsTree(pair.First.Operation, pair.Second));
-            Workload.Count(isDeclined ? GroupEvent.DeclinedSnapshots : GroupEvent.Snapshots, phase.IsDone);
+            Workload.Count(isDeclined ? GroupEvent.DeclinedAtomicReads : GroupEvent.AtomicReads, phase.IsDone);
             foreach (var command in isDeclined ? [] : commands)
             {
                 command.SetDirectResults([.. command.Steps.Select(_ => results.Dequeue())]);

@@ -14,7 +14,7 @@ internal sealed class SimMaster
     private readonly Reconfigurator _reconfigurator;
     private readonly MapExchange? _maps; // Null if the run has a single replica group.
 
-    // Simulated packets have no destination actor, so these nonces identify the range pages that belong to re-replication.
+    // Simulated packets have no destination actor, so these nonces identify the range slices that belong to re-replication.
     private readonly HashSet<ulong> _pageNonces = [];
     private ConfigurationRecord? _awaitingPause;
 
@@ -95,8 +95,8 @@ internal sealed class SimMaster
             case MapUpdate update:
                 _maps!.OnUpdate(update, response => Send(from, response));
                 break;
-            case RangePage page when _pageNonces.Contains(page.Nonce):
-                _reconfigurator.OnPage(page);
+            case RangeSlice slice when _pageNonces.Contains(slice.Nonce):
+                _reconfigurator.OnSlice(slice);
                 break;
             case IngestAck ack:
                 _reconfigurator.OnIngestAck(ack);
@@ -116,12 +116,12 @@ internal sealed class SimMaster
     {
         if (_maps is not null && _reconfigurator.IsPreferredMember)
             FlushMaps(_maps);
-        foreach (var (member, query) in _reconfigurator.PageRequests)
+        foreach (var (member, query) in _reconfigurator.SliceRequests)
         {
             _pageNonces.Add(query.Nonce);
             _node.SendTo(member, query, _node.Coordinator!.Epoch);
         }
-        _reconfigurator.ReReplication?.PageRequests.Clear();
+        _reconfigurator.ReReplication?.SliceRequests.Clear();
         if (_reconfigurator.ReReplication?.Ingests is { } ingests)
         {
             foreach (var (members, ingest) in ingests.Outbox)

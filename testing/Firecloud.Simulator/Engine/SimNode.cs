@@ -337,8 +337,8 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             Membership.OnConfigurationReply(from, reply);
             return;
         }
-        var isReplicaPage = _replica.IsOwnPage(message);
-        var isForReplica = message is RangePage ? isReplicaPage : Packet.IsForReplica(message);
+        var isReplicaSlice = _replica.IsOwnSlice(message);
+        var isForReplica = message is RangeSlice ? isReplicaSlice : Packet.IsForReplica(message);
         var localEpoch = isForReplica ? _replica.Epoch : Coordinator!.Epoch;
         // A real node filters frames, and its actors send each other local messages without a frame.
         if (from != id && !simulation.Rules.Reconfiguration.MayProcess(MessageTable.GetFormat(message).Kind, epoch, localEpoch))
@@ -348,10 +348,10 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
                 HandleEpochMismatch(from, epoch, localEpoch);
             return;
         }
-        if (!isReplicaPage && (Master.TryHandle(from, message) || Ranges?.TryHandle(from, message) == true))
+        if (!isReplicaSlice && (Master.TryHandle(from, message) || Ranges?.TryHandle(from, message) == true))
             return;
-        if (!isReplicaPage && message is RangePage)
-            return; // Ignore a range page that was requested before the node restarted.
+        if (!isReplicaSlice && message is RangeSlice)
+            return; // Ignore a range slice that was requested before the node restarted.
         if (message is Ingest ingest)
         {
             _replica.OnIngest(ingest, from);

@@ -46,10 +46,10 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
     /// <returns>False if the message is not addressed to the range reader.</returns>
     public bool TryHandle(int from, object message)
     {
-        if (message is RangePage && simulation.Cells?.Faults.NextRangeDelayMs() is > 0 and var delayMs)
+        if (message is RangeSlice && simulation.Cells?.Faults.NextRangeDelayMs() is > 0 and var delayMs)
             simulation.DeliverAfter(delayMs, new Packet(from, node.Id, message, node.Configuration.Epoch), node.Incarnation);
-        else if (message is RangePage page)
-            _reader.OnPage(page, node.ClockMs, node.ClusterTime.EarliestMs);
+        else if (message is RangeSlice slice)
+            _reader.OnSlice(slice, node.ClockMs, node.ClusterTime.EarliestMs);
         else if (message is GetCompleted completed)
             _reader.OnGetCompleted(completed.Get, completed.Result, node.ClockMs);
         else if (message is CellRangeRequest request)
@@ -85,9 +85,9 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
     {
         if (Cells is { } cells)
             FlushCells(cells);
-        foreach (var (member, request) in _reader.PageRequests)
+        foreach (var (member, request) in _reader.SliceRequests)
             node.SendTo(member, request, node.Configuration.Epoch);
-        _reader.PageRequests.Clear();
+        _reader.SliceRequests.Clear();
         foreach (var get in _reader.Gets)
             node.Submit(new PendingGet(this, get) { IsInternal = true });
         _reader.Gets.Clear();

@@ -63,10 +63,10 @@ internal sealed class SimReplica
     public long DivergentKeyCount => _replica.AntiEntropy.DivergenceCount;
 
     /// <summary>
-    /// Returns true if the message is a range page that this replica requested. The nonce decides, because simulated packets do
+    /// Returns true if the message is a range slice that this replica requested. The nonce decides, because simulated packets do
     /// not name the receiving actor.
     /// </summary>
-    public bool IsOwnPage(object message) => message is RangePage page && _pageNonces.Contains(page.Nonce);
+    public bool IsOwnSlice(object message) => message is RangeSlice slice && _pageNonces.Contains(slice.Nonce);
 
     /// <returns>False if the message is not addressed to the replica.</returns>
     public bool TryHandle(object message)
@@ -79,8 +79,8 @@ internal sealed class SimReplica
         _replica.DiskSpace = _node.DiskSpace;
         if (message is ReplicaRequest request)
             _replica.OnRequest(request);
-        else if (message is RangePageRequest local && local.From == _node.Slot)
-            _replica.OnRangePageRequest(local);
+        else if (message is RangeSliceRequest local && local.From == _node.Slot)
+            _replica.OnRangeSliceRequest(local);
         else if (!_replica.TryHandle(message))
             return false;
         Flush();
@@ -201,7 +201,7 @@ internal sealed class SimReplica
 
     private void Send(in ReplicaMessage outgoing)
     {
-        if (outgoing.Message is RangePageRequest request)
+        if (outgoing.Message is RangeSliceRequest request)
             _pageNonces.Add(request.Nonce);
         switch (outgoing.Message)
         {

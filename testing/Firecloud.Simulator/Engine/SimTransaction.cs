@@ -92,7 +92,7 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
     {
         if (CheckedReads.Count > 0)
             _earlierReads.Add(_reads);
-        _areReadsChecked = transaction.NeedsSnapshot || transaction.Attempt!.Mode != CommitMode.Log;
+        _areReadsChecked = transaction.NeedsValidatedReads || transaction.Attempt!.Mode != CommitMode.Log;
         (_reads, _writes, HasWrites) = ([], [], false);
         var now = simulation.Workload.NextTimestamp();
         foreach (var (key, operation) in transaction.Keys.Zip(operations))

@@ -250,7 +250,11 @@ internal sealed partial class Simulation
     public void DeliverAfter(long delayMs, Packet packet, int incarnation) =>
         Schedule(
             delayMs,
-            new SimEvent(EventKind.Deliver, packet.From, packet.To, packet.Message, incarnation) { Epoch = packet.Epoch, Number = packet.Sequence }
+            new SimEvent(EventKind.Deliver, packet.From, packet.To, packet.Message, incarnation)
+            {
+                Epoch = packet.Epoch,
+                Number = packet.Sequence,
+            }
         );
 
     public void OnCallCompleted(SimCall call, in OperationResult result)
@@ -438,7 +442,11 @@ internal sealed partial class Simulation
         switch (simEvent.Kind)
         {
             case EventKind.Deliver:
-                if (endpoint!.IsUp && !Network.IsFromOldSession(simEvent.From, simEvent.Payload) && Network.ArrivesInOrder(simEvent))
+                if (
+                    endpoint!.IsUp
+                    && !Network.IsFromOldSession(simEvent.From, simEvent.Payload)
+                    && Network.ArrivesInOrder(simEvent)
+                )
                     endpoint.Deliver(simEvent.From, simEvent.Payload!, simEvent.Epoch);
                 break;
             case EventKind.Tick:

@@ -192,7 +192,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
             context.CreatePriority((endpoint as SimNode)?.WallMs ?? simulation.WallMs)
         )
         {
-            NeedsSnapshot = _transactions.Count % 3 == 0,
+            NeedsValidatedReads = _transactions.Count % 3 == 0,
         };
         var transaction = new SimTransaction(simulation, endpoint.Id, machine, [.. steps.Select(step => step.Operation)]);
         _transactions.Add(transaction);

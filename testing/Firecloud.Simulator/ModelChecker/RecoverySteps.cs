@@ -12,7 +12,7 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
     private const long Responded = 1L << 61;
 
     private const int RequestingIncarnation = 1;
-    private const int ReadingPages = 2;
+    private const int ReadingSlices = 2;
     private const int ReadingWatermarks = 3;
     private const int MaxIncarnation = 3;
 
@@ -61,7 +61,7 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
             else if (GetSourceState(replica, k) == 0)
                 RegisterIncarnation(replica, k, incarnation);
             else
-                SendPage(replica, k);
+                SendSlice(replica, k);
         }
         var completedSources = 0;
         for (var k = 0; k < _scope.Members; k++)
@@ -75,7 +75,7 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
                 continue;
             if (phase == RequestingIncarnation)
                 StartNextIncarnation(replica, set);
-            else if (phase == ReadingPages)
+            else if (phase == ReadingSlices)
                 CompleteRound(replica, counted, incarnation);
             else
                 CompleteRecovery(replica, counted);
@@ -137,7 +137,7 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         step.End();
     }
 
-    private void SendPage(int replica, int source)
+    private void SendSlice(int replica, int source)
     {
         var (sourceState, crashVector, record) = (
             GetSourceState(replica, source),
@@ -202,7 +202,7 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
     {
         step.Begin($"replica {step.Names[replica]} starts incarnation {incarnation}");
         ClearSources(_after, replica, _scope.Members);
-        _after.Replica(replica, ReplicaField.Phase) = ReadingPages | incarnation << 4;
+        _after.Replica(replica, ReplicaField.Phase) = ReadingSlices | incarnation << 4;
         step.End();
     }
 
@@ -223,7 +223,7 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         }
         if (!quorums[(int)_before.Replica(replica, ReplicaField.Epoch)][acceptedBy] && _rules.CountsOnlyAcceptedRecords)
             newest |= PackedRecord.UnacceptedFlag;
-        step.Begin($"replica {step.Names[replica]} merges the pages and stores {_scope.FormatRecord(newest)}");
+        step.Begin($"replica {step.Names[replica]} merges the slices and stores {_scope.FormatRecord(newest)}");
         _after.Replica(replica, ReplicaField.Record) = newest;
         _after.Replica(replica, ReplicaField.Promised) = _rules.RepairRaisesPromise ? PackedRecord.Ballot(newest) : 0;
         _after.Replica(replica, ReplicaField.CrashVector) = Quorums.WithIncarnation(0, replica, incarnation);

@@ -1,10 +1,10 @@
-// Models one round of a streamed repair. A replica reads pages of records from a quorum. If the pages show that a quorum has
+// Models one round of a streamed repair. A replica reads slices of records from a quorum. If the slices show that a quorum has
 // accepted a value, the value is decided, and the replica stores it as if it had accepted the value itself.
 //
-// Three reductions keep the state small without hiding a violation. First, a round starts when its first page is read, because
-// starting earlier would only make a replica remember more tombstone purges. Second, only pages that agree with the first page
-// are stored, because other pages cannot prove that its value is decided. Third, all replicas share one round, so any replica may
-// store the result, whether or not it has sent a page.
+// Three reductions keep the state small without hiding a violation. First, a round starts when its first slice is read, because
+// starting earlier would only make a replica remember more tombstone purges. Second, only slices that agree with the first slice
+// are stored, because other slices cannot prove that its value is decided. Third, all replicas share one round, so any replica
+// may store the result, whether or not it has sent a slice.
 //
 // Undecided records and tombstones follow the rules of read repair, which ReplicaSteps models.
 namespace Firecloud.Simulator.ModelChecker;
@@ -13,7 +13,7 @@ internal sealed class StreamedRepairSteps(Step step, IReadOnlyList<Quorums> quor
 {
     // Flags in the per-replica state word of the repair round. The word's low 8 bits hold the crash vector that the replica sent
     // with its response.
-    private const long SentPage = 1 << 8;
+    private const long SentSlice = 1 << 8;
     private const long MayStore = 1 << 9;
 
     // Set once a quorum has reported the same record. The flag shares a global state word with that record and its epoch.
@@ -35,17 +35,17 @@ internal sealed class StreamedRepairSteps(Step step, IReadOnlyList<Quorums> quor
         if (PackedRecord.Value(stored) == 0 || PackedRecord.IsUnaccepted(stored))
             return;
         var epoch = _before.Replica(replica, ReplicaField.Epoch);
-        var page = stored | epoch << EpochShift;
-        if (page == round && (_before.Replica(replica, _field) & SentPage) == 0)
+        var slice = stored | epoch << EpochShift;
+        if (slice == round && (_before.Replica(replica, _field) & SentSlice) == 0)
         {
-            step.Begin($"replica {step.Names[replica]} sends a page with {_scope.FormatRecord(stored)}");
-            SendPage(replica, (int)epoch);
+            step.Begin($"replica {step.Names[replica]} sends a slice with {_scope.FormatRecord(stored)}");
+            SendSlice(replica, (int)epoch);
         }
-        step.Begin($"a repair round starts, and replica {step.Names[replica]} sends a page with {_scope.FormatRecord(stored)}");
-        _after.Global(GlobalField.RepairRound) = page;
+        step.Begin($"a repair round starts, and replica {step.Names[replica]} sends a slice with {_scope.FormatRecord(stored)}");
+        _after.Global(GlobalField.RepairRound) = slice;
         for (var i = 0; i < _scope.Members; i++)
             _after.Replica(i, _field) = MayStore;
-        SendPage(replica, (int)epoch);
+        SendSlice(replica, (int)epoch);
     }
 
     /// <summary>
@@ -66,14 +66,14 @@ internal sealed class StreamedRepairSteps(Step step, IReadOnlyList<Quorums> quor
         }
     }
 
-    private void SendPage(int replica, int epoch)
+    private void SendSlice(int replica, int epoch)
     {
-        _after.Replica(replica, _field) |= SentPage;
+        _after.Replica(replica, _field) |= SentSlice;
         step.SaveCrashVector(replica, _field, 0);
-        var pages = 0;
+        var slices = 0;
         for (var i = 0; i < _scope.Members; i++)
-            pages |= ((_after.Replica(i, _field) & SentPage) != 0 ? 1 : 0) << i;
-        if (quorums[epoch].ContainsQuorum(_after, pages, _field, 0) || !_rules.RepairAcceptsOnlyDecided)
+            slices |= ((_after.Replica(i, _field) & SentSlice) != 0 ? 1 : 0) << i;
+        if (quorums[epoch].ContainsQuorum(_after, slices, _field, 0) || !_rules.RepairAcceptsOnlyDecided)
         {
             _after.Global(GlobalField.RepairRound) |= Decided;
             for (var i = 0; i < _scope.Members; i++)

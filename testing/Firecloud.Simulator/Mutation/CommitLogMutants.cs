@@ -131,15 +131,15 @@ internal static class CommitLogMutants
             "Quorum_read_is_redirected_if_a_member_has_dropped_its_mark"
         ),
         Create(
-            "PageIgnoresMarks",
-            "A page omits the marked keys.",
+            "SliceIgnoresMarks",
+            "A slice omits the marked keys.",
             new Patch("[|marks.AddTo(records, request.Interval, order)|]", "records"),
-            "Page_lists_a_marked_key_that_has_no_record"
+            "Slice_lists_a_marked_key_that_has_no_record"
         ),
         Create(
             "RangeIgnoresGap",
             "A range read counts a member that has a new gap number.",
-            new Patch("[|page.GapNumber != round.GapNumbers[page.From]|]", "false"),
+            new Patch("[|slice.GapNumber != round.GapNumbers[slice.From]|]", "false"),
             "Reader_repeats_a_round_when_a_member_reports_a_new_gap_number"
         ),
         Create(

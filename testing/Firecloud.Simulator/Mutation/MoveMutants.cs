@@ -106,7 +106,7 @@ internal static class MoveMutants
 
     private sealed class SealedRecordIsDecided : MoveRules
     {
-        public override bool IsUndecidedInPage(ShardRole role, Record record) => false;
+        public override bool IsUndecidedInSlice(ShardRole role, Record record) => false;
     }
 
     private sealed class IngestUndecided : MoveRules

@@ -256,8 +256,8 @@ internal static class MutantRules
         public override bool MayProcess(MessageKind kind, uint senderEpoch, uint localEpoch) =>
             base.MayProcess(kind, senderEpoch, localEpoch)
             || kind
-                is MessageKind.RangePageRequest
-                    or MessageKind.RangePage
+                is MessageKind.RangeSliceRequest
+                    or MessageKind.RangeSlice
                     or MessageKind.IncarnationRequest
                     or MessageKind.IncarnationResponse
                     or MessageKind.RegisterIncarnation

@@ -110,7 +110,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         },
         new("RangeReturnsUndecidedKey", () => new Rules { Ranges = new RangeReturnsUndecidedKey() })
         {
-            PreferredSwarm = RangeSwarms.DivergentPages,
+            PreferredSwarm = RangeSwarms.DivergentSlices,
         },
         new("RangeReturnsExpiredValue", () => new Rules { Ranges = new RangeReturnsExpiredValue() })
         {
@@ -118,7 +118,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         },
         new("CopyWithoutIndexRow", () => new Rules { Ranges = new CopyWithoutIndexRow() })
         {
-            PreferredSwarm = RangeSwarms.DivergentPages,
+            PreferredSwarm = RangeSwarms.DivergentSlices,
         },
         .. PatchedMutants.SingleCell,
     ];
@@ -132,7 +132,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. SettlementMutants.All,
         .. PatchedMutants.Groups,
         .. GroupMutants.All,
-        .. SnapshotReadMutants.All,
+        .. AtomicReadMutants.All,
         .. PatchedMutants.Pages,
         .. PageMutants.All,
         new("SlotInRandomCell", () => new Rules { Transactions = new SlotInRandomCell() })
@@ -145,7 +145,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. PatchedMutants.UnitTested,
         new("ScanWithoutQuorumAgreement", () => new Rules { Quorums = new ScanWithoutQuorumAgreement() })
         {
-            PreferredSwarm = RangeSwarms.DivergentPages,
+            PreferredSwarm = RangeSwarms.DivergentSlices,
             UnitTest = "Scan_does_not_resurrect_a_deleted_key_when_one_member_returns_stale_results",
         },
         new("SuppressGapEvent", () => new Rules { Watches = new SuppressGapEvent() })

@@ -167,8 +167,8 @@ internal static class PatchedMutants
             "A replica does not store a recovering member's new incarnation.",
             Swarms.Recovering,
             new Patch("[|store.CrashVector = crashVector;|]", "{ }"),
-            // Without this patch, the recovery would reject every page and never complete.
-            new Patch("[|IsAfterRegistration(page)|]", "true")
+            // Without this patch, the recovery would reject every slice and never complete.
+            new Patch("[|IsAfterRegistration(slice)|]", "true")
         ),
         Create(
             "RecoverStalePurgeWatermark",
@@ -180,7 +180,7 @@ internal static class PatchedMutants
             "RecoverAcrossEpochs",
             "A replica recovers from members of another epoch.",
             Swarms.MembershipChanges,
-            new Patch("_pageSenders.With(page.From); Stream.OnPage([|page|])", "page with { Epoch = _configuration.Epoch }")
+            new Patch("_sliceSenders.With(slice.From); Stream.OnSlice([|slice|])", "slice with { Epoch = _configuration.Epoch }")
         ) with
         {
             CreateRules = () => new Rules { Reconfiguration = new MutantRules.RecoverAcrossEpochs() },
@@ -240,9 +240,9 @@ internal static class PatchedMutants
             new Patch("[|published.Chosen|] >= change.Version", "RecordVersion.Max(published.Chosen, published.Abandoned)")
         ),
         Create(
-            "RangeBeyondShortestPage",
-            "A range read merges pages beyond the end of the shortest page.",
-            RangeSwarms.DivergentPages,
+            "RangeBeyondShortestSlice",
+            "A range read merges slices beyond the end of the shortest slice.",
+            RangeSwarms.DivergentSlices,
             new Patch("|| [|Precedes(end, other)|]", "!Precedes(end, other)")
         ),
     ];

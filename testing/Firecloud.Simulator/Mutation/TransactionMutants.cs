@@ -62,7 +62,7 @@ internal static class TransactionMutants
 
     private sealed class RangeReadsLocked : TransactionRules
     {
-        public override bool IsUndecidedInPage(Record record) => false;
+        public override bool IsUndecidedInSlice(Record record) => false;
     }
 
     private sealed class AlwaysWait : TransactionRules

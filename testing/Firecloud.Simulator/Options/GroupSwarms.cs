@@ -111,11 +111,11 @@ internal static class GroupSwarms
         });
 
     /// <summary>
-    /// Gets the swarm in which snapshot reads run concurrently with commits, locks, expirations, ownership
+    /// Gets the swarm in which atomic reads run concurrently with commits, locks, expirations, ownership
     /// changes and reconfigurations.
     /// </summary>
-    public static Swarm SnapshotReads { get; } =
-        Create("snapshot-reads", (options, r) =>
+    public static Swarm AtomicReads { get; } =
+        Create("atomic-reads", (options, r) =>
             WithReads(
                 r.Pick(
                         TransactionSwarms.AllFaults,
@@ -129,14 +129,14 @@ internal static class GroupSwarms
             )
         );
 
-    /// <summary>Gets the swarm in which snapshot reads run while shards move between cells.</summary>
-    public static Swarm MovingSnapshotReads { get; } =
-        Create("move-snapshot-reads", (options, r) =>
+    /// <summary>Gets the swarm in which atomic reads run while shards move between cells.</summary>
+    public static Swarm MovingAtomicReads { get; } =
+        Create("move-atomic-reads", (options, r) =>
             WithReads(r.Pick(MoveSwarms.Transactions, CellLogSwarms.Moves).Focus(options, r), r)
         );
 
     public static IReadOnlyList<Swarm> All { get; } =
-    [AllFaults, LongHistories, Healthy, Scripts, Watches, Fences, Moves, CommitLog, Hints, SnapshotReads, MovingSnapshotReads];
+    [AllFaults, LongHistories, Healthy, Scripts, Watches, Fences, Moves, CommitLog, Hints, AtomicReads, MovingAtomicReads];
 
     private static Swarm Create(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
         new(name, focus) { VariesVotes = false };

@@ -13,7 +13,7 @@ internal static class RangeSwarms
     /// Gets the swarm in which replicas miss writes and recover lost state, so that their result pages for the same range read
     /// end at different keys.
     /// </summary>
-    public static Swarm DivergentPages { get; } =
+    public static Swarm DivergentSlices { get; } =
         new("range-divergence", (options, r) =>
             WithRangeReads(Swarms.Recovering.Focus(options, r), r) with
             {

@@ -161,7 +161,9 @@ internal sealed record SimOptions
     /// </summary>
     public bool ExchangesHeartbeats { get; init; }
 
-    /// <summary>Gets a value indicating whether the calls and faults of a run with heartbeats start before the bootstrap.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the calls and faults of a run with heartbeats start before the bootstrap.
+    /// </summary>
     public bool InterruptsBootstrap { get; init; }
 
     /// <summary>Gets the maximum duration of a disk sync, in milliseconds. If 0, every write is durable immediately.</summary>
@@ -362,7 +364,9 @@ internal sealed record SimOptions
     /// <summary>Returns the default options, which have no faults or expirations, with the mechanisms of the same seed.</summary>
     public SimOptions WithDefaultScenario() => new SimOptions { Seed = Seed }.WithMechanisms();
 
-    /// <summary>Enables heartbeats in half of the runs with one cell. Call this method after a swarm has set the other options.</summary>
+    /// <summary>
+    /// Enables heartbeats in half of the runs with one cell. Call this method after a swarm has set the other options.
+    /// </summary>
     public SimOptions WithDrawnHeartbeats()
     {
         var hasHeartbeats = ExchangesHeartbeats || (Cells is null && Draw(nameof(ExchangesHeartbeats)).OneIn(2));
@@ -453,7 +457,7 @@ internal sealed record SimOptions
             InjectsSuspicions = Draw(nameof(InjectsSuspicions)).OneIn(3),
             LargeValueThreshold = Draw(nameof(LargeValueThreshold)).Pick(-1, 4, 4096, 4096),
             MinRecordsForRepairPass = Draw(nameof(MinRecordsForRepairPass)).Pick(1, 64),
-            Stream = Stream with { PageRecords = Draw(nameof(Stream.PageRecords)).Pick(1, 2, 3, 4) },
+            Stream = Stream with { SliceRecords = Draw(nameof(Stream.SliceRecords)).Pick(1, 2, 3, 4) },
             Gateway = Gateway with { MaxBatches = maxBatches },
             Proposer = Proposer with
             {

@@ -193,8 +193,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm in which nodes restart with their store, an old copy of it or an empty one, and learn from heartbeats whether
-    /// they may vote.
+    /// Gets the swarm in which nodes restart with their store, an old copy of it or an empty one, and learn from heartbeats
+    /// whether they may vote.
     /// </summary>
     public static Swarm Restarting { get; } =
         new("heartbeats", (options, r) =>
@@ -511,7 +511,7 @@ internal static class Swarms
     [
         .. WithoutRangeReads,
         RangeSwarms.AllFaults,
-        RangeSwarms.DivergentPages,
+        RangeSwarms.DivergentSlices,
         RangeSwarms.Expiring,
         OverloadSwarms.AllFaults,
         OverloadSwarms.Eviction,

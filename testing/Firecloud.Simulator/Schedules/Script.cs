@@ -401,8 +401,8 @@ internal static class PacketFilters
                 or IncarnationResponse
                 or RegisterIncarnation
                 or RegisterIncarnationAck
-                or RangePageRequest
-                or RangePage;
+                or RangeSliceRequest
+                or RangeSlice;
 
     public static bool IsBetween(this Packet packet, params ReadOnlySpan<int> nodes) =>
         nodes.Contains(packet.From) && nodes.Contains(packet.To);

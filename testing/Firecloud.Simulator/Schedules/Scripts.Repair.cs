@@ -13,7 +13,7 @@ internal static partial class Scripts
     {
         MakeNode0Owner(s);
         s.At(1).LoseState();
-        s.Deliver(p => p.IsRecoveryMessage() && p.Message is not RangePageRequest);
+        s.Deliver(p => p.IsRecoveryMessage() && p.Message is not RangeSliceRequest);
         PutOnNode3Only(s);
         // Node 0 responds last, because its page would otherwise complete a quorum without the page of node 3.
         s.Deliver(p => p.IsBetween(1, 2, 3) && p.IsRecoveryMessage());

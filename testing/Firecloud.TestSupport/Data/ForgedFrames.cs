@@ -73,7 +73,7 @@ internal static class ForgedFrames
 
     private static IEnumerable<(string Name, byte[] Frame)> CreateRequests(int bytes)
     {
-        var snapshot = SnapshotRead.TryCreate([Key, .. Enumerable.Repeat(new Key("b"), SnapshotRead.MaxKeys - 1)], map: null)!;
+        var snapshot = AtomicRead.TryCreate([Key, .. Enumerable.Repeat(new Key("b"), AtomicRead.MaxKeys - 1)], map: null)!;
         var commit = CreateCommit(CommitRecord.MaxKeys, CommitRecord.MaxReads);
         var root = CreateListRoot(parents: 3, leavesPerParent: 1000);
         var list = Operation.Put(root) with { ValueKind = ValueKind.List };
@@ -82,9 +82,9 @@ internal static class ForgedFrames
         var truncated = CreateCommit(new CommitRecord(1, [new TransactionWrite(Key, default, Fill(bytes), default, 0, 0)]));
         yield return ("too many gets", Fill(Key, Operation.Get, bytes));
         yield return ("most gets", Repeat(MaxRequests, Key, Operation.Get));
-        yield return ("too many snapshot reads", Fill(Key, snapshot, bytes));
-        yield return ("most requests with snapshot reads", Fill(Key, snapshot, bytes, MaxRequests));
-        yield return ("most snapshot reads", Repeat(Codec.MaxClientItems / (SnapshotRead.MaxKeys + 64), Key, snapshot));
+        yield return ("too many atomic reads", Fill(Key, snapshot, bytes));
+        yield return ("most requests with atomic reads", Fill(Key, snapshot, bytes, MaxRequests));
+        yield return ("most atomic reads", Repeat(Codec.MaxClientItems / (AtomicRead.MaxKeys + 64), Key, snapshot));
         yield return ("too many commits", Fill(Slot, commit, bytes));
         yield return ("commit with the most keys", Repeat(1, Slot, commit));
         yield return ("truncated commit", Repeat(1, Slot, truncated with { Value = truncated.Value![..^1] }));

@@ -39,15 +39,15 @@ internal static class Make
     /// <summary>Returns the marks of a replica whose commit log is empty.</summary>
     public static LogMarks Marks(IRecordStore store, int shards = 1) => new(store, shards, new Random(0));
 
-    /// <summary>Reads a page from a replica whose commit log is empty.</summary>
-    public static RangePage Page(
+    /// <summary>Reads a slice from a replica whose commit log is empty.</summary>
+    public static RangeSlice Slice(
         IRecordStore store,
         Configuration configuration,
         int self,
-        RangePageRequest request,
+        RangeSliceRequest request,
         int maxBytes
     ) =>
-        RangePageServer.ReadPage(
+        RangeSliceServer.ReadSlice(
             store,
             configuration,
             self,

@@ -137,7 +137,7 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
         }
     }
 
-    private async Task<List<SubscriptionPage>> QueryAsync(SubscriptionQuery query)
+    private async Task<List<SubscriptionResult>> QueryAsync(SubscriptionQuery query)
     {
         // Clients in cluster mode query every node and add up the results.
         var pages = call.Session.IsCluster

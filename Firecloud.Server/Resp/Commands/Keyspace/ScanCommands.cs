@@ -102,7 +102,7 @@ internal static class ScanCommands
         };
     }
 
-    private static async Task<KeyPage> ReadPageAsync(CommandCall call, UserRanges ranges, long cursor, ScanOptions options)
+    private static async Task<KeyScanResult> ReadPageAsync(CommandCall call, UserRanges ranges, long cursor, ScanOptions options)
     {
         var user = ranges.User;
         var prefix = Glob.GetLiteralPrefix(options.Pattern);
@@ -142,7 +142,7 @@ internal static class ScanCommands
     }
 
     // The cursor is the number of the next hash bucket (Merkle tree leaf), or an anchor if the page ends within a bucket.
-    private static async Task<KeyPage> ReadInLeafOrderAsync(
+    private static async Task<KeyScanResult> ReadInLeafOrderAsync(
         CommandCall call,
         UserRanges ranges,
         long leaf,
@@ -152,12 +152,12 @@ internal static class ScanCommands
     {
         var leaves = LeafOrder.CountLeaves(call.Server.Node.Configuration.Shards);
         if (leaf >= leaves)
-            return new KeyPage([], 0);
+            return new KeyScanResult([], 0);
         // A user who is restricted to key prefixes scans a fixed number of hash buckets at most. This bounds the work without
         // revealing how many other keys exist.
         var end = ranges.User.Prefixes.Count == 0 ? leaves : Math.Min(leaves, leaf + (leaves / WindowsPerScan));
         var page = await ranges.ReadLeavesAsync(leaf, end, options.Count, start);
-        return new KeyPage(
+        return new KeyScanResult(
             [.. page.Entries.Where(e => options.MatchesKind(e.ValueKind)).Select(e => DatabaseKeys.ToName(e.Key))],
             page.Next is { } next ? call.Server.ScanAnchors.Add(next, inLeafOrder: true) : page.End % leaves
         );
@@ -165,7 +165,7 @@ internal static class ScanCommands
 
     // Reads one key more than the client has requested. The next call resumes at that key. If there is none, the scan is
     // complete.
-    private static async Task<KeyPage> ReadInKeyOrderAsync(
+    private static async Task<KeyScanResult> ReadInKeyOrderAsync(
         CommandCall call,
         UserRanges ranges,
         KeyInterval interval,
@@ -178,7 +178,7 @@ internal static class ScanCommands
             entries.Count > options.Count
                 ? call.Server.ScanAnchors.Add(ranges.ToKey(entries[^1].Key.Bytes), inLeafOrder: false)
                 : 0;
-        return new KeyPage([.. matches.Select(e => e.Key)], cursor);
+        return new KeyScanResult([.. matches.Select(e => e.Key)], cursor);
     }
 
     private static async Task<ResponseWriter> RandomKeyAsync(CommandCall call, UserRanges ranges)
@@ -244,7 +244,7 @@ internal static class ScanCommands
     }
 
     // The cursor is 0 when the iteration is complete.
-    private sealed record KeyPage(IReadOnlyList<Key> Keys, long Cursor);
+    private sealed record KeyScanResult(IReadOnlyList<Key> Keys, long Cursor);
 
     private sealed record ScanOptions(byte[]? Pattern, int Count, string? Type)
     {

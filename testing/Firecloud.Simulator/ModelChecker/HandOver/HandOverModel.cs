@@ -240,11 +240,11 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
             }
             else if (role == ShardRole.Exporting && IsDue(i, cell, a.Stage) && GetKind(i) == 'r')
             {
-                if (!isChosen || newest.Value == 0 || _rules.IsUndecidedInPage(role, newest))
+                if (!isChosen || newest.Value == 0 || _rules.IsUndecidedInSlice(role, newest))
                     continue;
                 Start(i, cell, a.Stage);
                 Execute(i, newest, isChosen);
-                Emit(cell, "finds the key in the pages of a range read", i);
+                Emit(cell, "finds the key in the slices of a range read", i);
             }
             else if (!CanStart(i, cell, a.Stage))
                 continue;

@@ -45,8 +45,8 @@ internal sealed class HandOverMutant(string name) : MoveRules
     public override RecordVersion GetArrivalWatermark(uint arrivalEpoch) =>
         name == "ArrivalWithoutPurgeWatermark" ? RecordVersion.None : base.GetArrivalWatermark(arrivalEpoch);
 
-    public override bool IsUndecidedInPage(ShardRole role, Record record) =>
-        name != "SealedRecordIsDecided" && base.IsUndecidedInPage(role, record);
+    public override bool IsUndecidedInSlice(ShardRole role, Record record) =>
+        name != "SealedRecordIsDecided" && base.IsUndecidedInSlice(role, record);
 
     public override bool CanIngest(Record record, bool isDecided) =>
         base.CanIngest(record, isDecided || name == "IngestUndecided");

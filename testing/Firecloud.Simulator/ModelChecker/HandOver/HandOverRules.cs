@@ -39,7 +39,7 @@ internal sealed class HandOverRules(MoveRules rules)
 
     public bool IsFromEarlierMove(KeyRecord record, uint arrival) => rules.IsFromEarlierMove(ToVersion(record.Version), arrival);
 
-    public bool IsUndecidedInPage(ShardRole role, KeyRecord record) => rules.IsUndecidedInPage(role, ToRecord(record));
+    public bool IsUndecidedInSlice(ShardRole role, KeyRecord record) => rules.IsUndecidedInSlice(role, ToRecord(record));
 
     public byte GetArrivalWatermark(uint arrival) => ToByte(rules.GetArrivalWatermark(arrival));
 

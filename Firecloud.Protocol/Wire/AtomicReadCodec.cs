@@ -3,10 +3,10 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Wire;
 
 /// <summary>
-/// Encodes and decodes a <see cref="SnapshotRead"/>. The request is encoded as a get of the first key, with the remaining keys in
+/// Encodes and decodes an <see cref="AtomicRead"/>. The request is encoded as a get of the first key, with the remaining keys in
 /// its value field. Version 1.0 nodes ignore that field and reply without records, so no version negotiation is needed.
 /// </summary>
-internal static class SnapshotReadCodec
+internal static class AtomicReadCodec
 {
     public static byte[] EncodeKeys(Key[] keys)
     {
@@ -58,7 +58,7 @@ internal static class SnapshotReadCodec
     }
 
     private static int CheckCount(int count) =>
-        count <= SnapshotRead.MaxKeys
+        count <= AtomicRead.MaxKeys
             ? count
-            : throw new MalformedBytesException($"A snapshot read has {count} keys, but the limit is {SnapshotRead.MaxKeys}.");
+            : throw new MalformedBytesException($"A snapshot read has {count} keys, but the limit is {AtomicRead.MaxKeys}.");
 }

@@ -5,15 +5,15 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Coordinators.Shards;
 
 /// <summary>
-/// Represents one attempt to serve a <see cref="SnapshotRead"/> atomically from the owner's cache. If a key is not cached, may
-/// have expired or has writes in flight, the attempt submits a get for that key. The snapshot read is retried when those gets
+/// Represents one attempt to serve an <see cref="AtomicRead"/> atomically from the owner's cache. If a key is not cached, may
+/// have expired or has writes in flight, the attempt submits a get for that key. The atomic read is retried when those gets
 /// complete.
 /// </summary>
-internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first, PendingOperation pending) : IRequestOrigin
+internal sealed class AtomicReadAttempt(ProposerContext context, ShardOwner first, PendingOperation pending) : IRequestOrigin
 {
     private const int MaxWaits = 4;
 
-    private readonly Key[] _keys = pending.Request.Operation.SnapshotKeys!;
+    private readonly Key[] _keys = pending.Request.Operation.AtomicReadKeys!;
     private List<Key>? _awaited;
     private int _replyCount;
     private bool _isDeclined;
@@ -31,14 +31,14 @@ internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first,
             var state = owner.IsOpen ? owner.FindLoaded(_keys[i]) : null;
             var record = state is null ? null : FindVisible(owner, state);
             bytes += state is null ? context.LargeValues?.Get(_keys[i]) ?? 0 : (record ?? state.Latest!).Value?.Length ?? 0;
-            if (!context.Rules.Reads.AllowsSnapshot(owner.LogsCommits, record) || bytes > SnapshotRead.MaxBytes)
+            if (!context.Rules.Reads.AllowsAtomicRead(owner.LogsCommits, record) || bytes > AtomicRead.MaxBytes)
             {
                 Decline();
                 return;
             }
             if (record is null)
                 (_awaited ??= []).Add(_keys[i]);
-            else if (pending.Request.SnapshotWaits == 0)
+            else if (pending.Request.AtomicReadWaits == 0)
                 state!.CountAccess();
             records[i] = record!;
         }
@@ -47,7 +47,7 @@ internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first,
                 anchor,
                 Record.None,
                 pending,
-                first.Replies.ForSnapshot(pending.Request, records),
+                first.Replies.ForAtomicRead(pending.Request, records),
                 confirmed: false
             );
         else
@@ -55,7 +55,7 @@ internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first,
     }
 
     /// <summary>Handles the reply to a single-key read, which the attempt issues for each uncached or busy key.</summary>
-    /// <returns>The snapshot read request if the caller must now resubmit it; otherwise, null.</returns>
+    /// <returns>The atomic read request if the caller must now resubmit it; otherwise, null.</returns>
     public PendingOperation? OnReply(Reply reply)
     {
         var key = _awaited![(int)reply.Id.Number];
@@ -71,7 +71,7 @@ internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first,
             return null;
         return pending with
         {
-            Request = pending.Request with { SnapshotWaits = _isDeclined ? MaxWaits : pending.Request.SnapshotWaits + 1 },
+            Request = pending.Request with { AtomicReadWaits = _isDeclined ? MaxWaits : pending.Request.AtomicReadWaits + 1 },
         };
     }
 
@@ -96,7 +96,7 @@ internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first,
         for (var i = 0; i < keys.Count && !_isDeclined; i++)
         {
             var get = new Request(new RequestId(0, (ulong)i), keys[i], Operation.Get, 1, default, default, RequestMode.AsOwner);
-            if (pending.Request.SnapshotWaits >= MaxWaits || context.Calls.IsFull)
+            if (pending.Request.AtomicReadWaits >= MaxWaits || context.Calls.IsFull)
                 Decline();
             else
                 context.Log.GetOwner(keys[i]).Submit(get with { PrincipalTag = pending.PrincipalTag }, this);
@@ -106,6 +106,6 @@ internal sealed class SnapshotAttempt(ProposerContext context, ShardOwner first,
     private void Decline()
     {
         _isDeclined = true;
-        context.Outbox.Reply(pending.Origin, first.Replies.ForSnapshot(pending.Request, records: null));
+        context.Outbox.Reply(pending.Origin, first.Replies.ForAtomicRead(pending.Request, records: null));
     }
 }

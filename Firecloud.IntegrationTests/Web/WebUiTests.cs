@@ -11,7 +11,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Web;
 
 [Trait("Category", "Extended")]
-public sealed class PageTests : IAsyncLifetime
+public sealed class WebUiTests : IAsyncLifetime
 {
     private static readonly string ScreenshotDirectory = Path.Combine(Command.Root, "TestResults", "page");
 

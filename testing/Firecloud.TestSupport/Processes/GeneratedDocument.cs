@@ -3,7 +3,7 @@ using Xunit;
 namespace Firecloud.TestSupport.Processes;
 
 /// <summary>Keeps a documentation page equal to the text that a test generates from the code.</summary>
-internal static class GeneratedPage
+internal static class GeneratedDocument
 {
     /// <summary>Asserts that a page has the expected text. If <c>FIRECLOUD_REWRITE</c> is 1, rewrites the page first.</summary>
     /// <param name="page">The path of the page, relative to the repository.</param>

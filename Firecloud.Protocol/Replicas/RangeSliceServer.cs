@@ -6,102 +6,102 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>Reads pages of a replica's records for range reads and streams. No state is kept between pages.</summary>
-internal static class RangePageServer
+/// <summary>Reads slices of a replica's records for range reads and streams. No state is kept between slices.</summary>
+internal static class RangeSliceServer
 {
     /// <summary>
-    /// The maximum number of records in a page of a range. The replica cannot serve other requests while it reads the page, which
-    /// takes about a millisecond.
+    /// The maximum number of records in a slice of a range. The replica cannot serve other requests while it reads the slice,
+    /// which takes about a millisecond.
     /// </summary>
     public const int MaxEntries = 1024;
 
-    // Pages that are ordered by Merkle tree leaf instead of by key are smaller, because each record costs an index seek and a
+    // Slices that are ordered by Merkle tree leaf instead of by key are smaller, because each record costs an index seek and a
     // random read.
     private const int MaxLeafOrderEntries = 64;
 
-    // The maximum number of value bytes that are loaded from the store for a keys-only page.
+    // The maximum number of value bytes that are loaded from the store for a keys-only slice.
     private const int MaxOmittedValueBytes = 1 << 20;
-    private const int ShortPageEntries = 32;
+    private const int ShortSliceEntries = 32;
     private const int EntryOverheadBytes = 32;
     private const int KeyBatchSize = 32;
 
-    // The page size multiplier for record streams and bulk reads. Their pages can be larger, because those reads are throttled.
-    private const int BulkPageFactor = 3;
+    // The slice size multiplier for record streams and bulk reads. Their slices can be larger, because those reads are throttled.
+    private const int BulkSliceFactor = 3;
 
-    // The maximum page size. The transport drops any message that is more than 2 MiB larger than the maximum record size.
-    private const int MaxPageBytes = 1 << 20;
+    // The maximum slice size. The transport drops any message that is more than 2 MiB larger than the maximum record size.
+    private const int MaxSliceBytes = 1 << 20;
 
-    /// <summary>Returns the page size for bulk reads, given the page size for ordinary reads, in bytes.</summary>
-    public static int GetBulkPageBytes(int maxBytes) => Math.Min(BulkPageFactor * maxBytes, MaxPageBytes);
+    /// <summary>Returns the slice size for bulk reads, given the slice size for ordinary reads, in bytes.</summary>
+    public static int GetBulkSliceBytes(int maxBytes) => Math.Min(BulkSliceFactor * maxBytes, MaxSliceBytes);
 
     /// <summary>Reads the first records of an interval.</summary>
     /// <param name="store">The replica's record store.</param>
     /// <param name="configuration">The cluster configuration.</param>
     /// <param name="self">The replica's member index.</param>
     /// <param name="request">The request, which specifies the interval and whether to include values.</param>
-    /// <param name="maxBytes">The approximate maximum size of the page, in bytes.</param>
+    /// <param name="maxBytes">The approximate maximum size of the slice, in bytes.</param>
     /// <param name="rules">The protocol's safety rules.</param>
     /// <param name="marks">The marks of the commit log.</param>
-    public static RangePage ReadPage(
+    public static RangeSlice ReadSlice(
         IRecordStore store,
         Configuration configuration,
         int self,
-        RangePageRequest request,
+        RangeSliceRequest request,
         int maxBytes,
         Rules rules,
         LogMarks marks
     )
     {
-        maxBytes = request.Reader == PageReader.Client ? Math.Min(maxBytes, MaxPageBytes) : GetBulkPageBytes(maxBytes);
-        if (request.Content == RangePageContent.Records)
+        maxBytes = request.Reader == SliceReader.Client ? Math.Min(maxBytes, MaxSliceBytes) : GetBulkSliceBytes(maxBytes);
+        if (request.Content == RangeSliceContent.Records)
             return ReadRecords(store, configuration, self, request, maxBytes);
-        var entries = new List<PageEntry>();
+        var entries = new List<SliceEntry>();
         var maxRecords = Math.Clamp(request.MaxRecords, 1, request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
         var keyBytes = 0;
         var valueBytes = 0;
         var hasMore = false;
-        // One additional record shows whether the page is the last one, which saves the reader a round trip.
+        // One additional record shows whether the slice is the last one, which saves the reader a round trip.
         var records = request.InLeafOrder
             ? ReadLeaves(store, request.Interval, configuration.Shards)
             : store.GetRange(request.Interval, request.IsReverse, maxRecords + 1);
         var order = new RangeOrder(request.IsReverse, request.InLeafOrder, configuration.Shards);
         foreach (var (key, stored) in marks.AddTo(records, request.Interval, order))
         {
-            var pageBytes = keyBytes + (request.Content == RangePageContent.Keys ? 0 : valueBytes);
-            hasMore = entries.Count == maxRecords || pageBytes >= maxBytes || valueBytes >= MaxOmittedValueBytes;
+            var sliceBytes = keyBytes + (request.Content == RangeSliceContent.Keys ? 0 : valueBytes);
+            hasMore = entries.Count == maxRecords || sliceBytes >= maxBytes || valueBytes >= MaxOmittedValueBytes;
             if (hasMore)
                 break;
-            // Most pages are either very short or full, so once a page is no longer short, allocate the full capacity.
-            if (entries.Count == ShortPageEntries)
+            // Most slices are either very short or full, so once a slice is no longer short, allocate the full capacity.
+            if (entries.Count == ShortSliceEntries)
                 entries.Capacity = maxRecords;
-            entries.Add(CreateEntry(key, stored, request.Content == RangePageContent.Values, configuration, rules));
+            entries.Add(CreateEntry(key, stored, request.Content == RangeSliceContent.Values, configuration, rules));
             keyBytes += key.Length + EntryOverheadBytes;
             valueBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
         }
-        return new RangePage(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore)
+        return new RangeSlice(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore)
         {
             Totals = store.Totals with { Locked = store.Totals.Locked + marks.Count },
             GapNumber = marks.GapNumber,
         };
     }
 
-    private static RangePage ReadRecords(
+    private static RangeSlice ReadRecords(
         IRecordStore store,
         Configuration configuration,
         int self,
-        RangePageRequest request,
+        RangeSliceRequest request,
         long maxBytes
     )
     {
         var maxRecords = Math.Clamp(request.MaxRecords, 1, MaxEntries);
-        // Raise the limits by a quarter, so that this page covers the same keys as the page that it is compared with, even if
+        // Raise the limits by a quarter, so that this slice covers the same keys as the slice that it is compared with, even if
         // this member has a few more records.
         if (request.LeadHash is not null)
         {
             maxRecords = maxRecords + maxRecords / 4;
             maxBytes = maxBytes + maxBytes / 4;
         }
-        var entries = new List<PageEntry>();
+        var entries = new List<SliceEntry>();
         var skipped = 0;
         Key? lastSkipped = null;
         var bytes = 0L;
@@ -110,7 +110,7 @@ internal static class RangePageServer
         {
             lastSkipped = request.SkippedShards.Contains(key, configuration.Shards) ? key : null;
             if (lastSkipped is null)
-                entries.Add(PageEntry.FromRecord(key, stored));
+                entries.Add(SliceEntry.FromRecord(key, stored));
             else
                 skipped++;
             bytes += key.Length + stored.Record.SizeInBytes;
@@ -121,7 +121,7 @@ internal static class RangePageServer
         }
         var hash = ComputeHash(entries);
         var isSame = !hasMore && hash == request.LeadHash;
-        return new RangePage(self, configuration.Epoch, request.Nonce, store.CrashVector, isSame ? [] : entries, hasMore)
+        return new RangeSlice(self, configuration.Epoch, request.Nonce, store.CrashVector, isSame ? [] : entries, hasMore)
         {
             Totals = store.Totals,
             StoredRecords = store.Count,
@@ -132,9 +132,9 @@ internal static class RangePageServer
         };
     }
 
-    // Hashes a page's entries. Values are omitted, because a version uniquely identifies its value. The hash is cryptographic,
+    // Hashes a slice's entries. Values are omitted, because a version uniquely identifies its value. The hash is cryptographic,
     // because clients choose the keys, and a collision would make replicas with different records appear to agree.
-    private static UInt128 ComputeHash(List<PageEntry> entries)
+    private static UInt128 ComputeHash(List<SliceEntry> entries)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0);
         foreach (var entry in entries)
@@ -184,7 +184,7 @@ internal static class RangePageServer
         static bool IsTreePage(Key? key) => key is { } known && PageKeys.Contains(known.Span);
     }
 
-    private static PageEntry CreateEntry(
+    private static SliceEntry CreateEntry(
         Key key,
         in StoredRecord stored,
         bool withValue,
@@ -193,10 +193,10 @@ internal static class RangePageServer
     )
     {
         var record = stored.Record;
-        var hasMoved = rules.Moves.IsUndecidedInPage(configuration.GetRole(key.Shard(configuration.Shards)), record);
+        var hasMoved = rules.Moves.IsUndecidedInSlice(configuration.GetRole(key.Shard(configuration.Shards)), record);
         // The value of a locked or moved record may be outdated. The flag makes the reader fetch the key separately.
-        var isUndecided = stored.IsUnaccepted || hasMoved || rules.Transactions.IsUndecidedInPage(record);
-        return new PageEntry(
+        var isUndecided = stored.IsUnaccepted || hasMoved || rules.Transactions.IsUndecidedInSlice(record);
+        return new SliceEntry(
             key,
             record.Version,
             record.Modified,

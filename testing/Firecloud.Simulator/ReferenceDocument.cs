@@ -10,7 +10,7 @@ using Firecloud.TestSupport.Processes;
 namespace Firecloud.Simulator;
 
 /// <summary>Generates the page that lists the swarms (simulation profiles), state invariants and mutants.</summary>
-internal static partial class ReferencePage
+internal static partial class ReferenceDocument
 {
     private static readonly XDocument Comments = XDocument.Load(
         Path.Combine(AppContext.BaseDirectory, "Firecloud.Simulator.xml")

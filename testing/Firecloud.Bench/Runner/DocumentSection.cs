@@ -5,12 +5,12 @@ namespace Firecloud.Bench.Runner;
 /// <summary>The generated part of a Markdown file, which lies between the comments "NAME:start" and "NAME:end".</summary>
 /// <param name="Page">The path of the file, relative to the repository.</param>
 /// <param name="Name">The name in the comments.</param>
-internal sealed record PageSection(string Page, string Name)
+internal sealed record DocumentSection(string Page, string Name)
 {
     private string FullPath => Path.Combine(Command.Root, Page);
 
     /// <summary>Returns the named section of the benchmark results page.</summary>
-    public static PageSection OfResults(string name) => new("docs/benchmarks/results.md", name);
+    public static DocumentSection OfResults(string name) => new("docs/benchmarks/results.md", name);
 
     public string Read()
     {

@@ -3,7 +3,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-public sealed class SnapshotReadTests
+public sealed class AtomicReadTests
 {
     [Fact]
     public async Task Pipelined_reads_use_one_snapshot_request_and_fall_back_to_ordinary_reads_when_necessary()
@@ -40,7 +40,7 @@ public sealed class SnapshotReadTests
     }
 
     [Fact]
-    public async Task Repeated_key_counts_once_toward_the_key_limit_of_a_snapshot_read()
+    public async Task Repeated_key_counts_once_toward_the_key_limit_of_a_atomic_read()
     {
         const int Batches = 20;
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);

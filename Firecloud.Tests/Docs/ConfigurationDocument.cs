@@ -4,7 +4,7 @@ using Firecloud.Transport.Settings;
 namespace Firecloud.Tests.Docs;
 
 /// <summary>Generates docs/reference/configuration.md from the comments in the configuration files.</summary>
-internal static class ConfigurationPage
+internal static class ConfigurationDocument
 {
     private static readonly string[] Files =
     [

@@ -4,7 +4,7 @@ using Microsoft.AspNetCore.Http;
 namespace Firecloud.Server.Web;
 
 /// <summary>Serves the static files of the web UI, which are embedded in this assembly.</summary>
-internal static class PageFiles
+internal static class WebAssets
 {
     private static readonly (string Path, string File, string Type)[] Files =
     [
@@ -28,7 +28,7 @@ internal static class PageFiles
         );
         foreach (var (path, file, type) in Files)
         {
-            using var stream = typeof(PageFiles).Assembly.GetManifestResourceStream($"page/{file}")!;
+            using var stream = typeof(WebAssets).Assembly.GetManifestResourceStream($"page/{file}")!;
             var bytes = new byte[stream.Length];
             stream.ReadExactly(bytes);
             app.MapGet(

@@ -4,7 +4,7 @@ namespace Firecloud.Server.Resp.Scripts;
 
 /// <summary>Takes memory directly from the operating system and returns it, which malloc and free do not guarantee.</summary>
 #pragma warning disable IDE1006, SYSLIB1054 // All signatures are blittable.
-internal static unsafe class NativePages
+internal static unsafe class VirtualMemory
 {
     private const int ProtectionReadWrite = 0x3;
     private const int MapPrivate = 0x2;
