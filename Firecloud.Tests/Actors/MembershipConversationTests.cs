@@ -1,7 +1,6 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Node;
-using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Transport.Management;

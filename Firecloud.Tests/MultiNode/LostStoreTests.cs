@@ -1,5 +1,4 @@
 using Firecloud.Actors.Node;
-using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

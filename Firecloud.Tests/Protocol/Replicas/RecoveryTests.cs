@@ -1,4 +1,3 @@
-using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
