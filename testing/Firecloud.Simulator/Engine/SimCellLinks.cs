@@ -39,7 +39,7 @@ internal sealed class SimCellLinks
 
     /// <summary>Creates a node's response to a heartbeat.</summary>
     public static ConfigurationReply CreateHeartbeatResponse(SimNode node) =>
-        new(node.Slot, node.Configuration, SimNode.Limits, node.CanVote);
+        new(node.Slot, node.Configuration, SimNode.Limits, node.IsReady);
 
     /// <summary>Exchanges the first heartbeats directly, bypassing the simulated network to save simulation events.</summary>
     public void Connect()

@@ -54,7 +54,7 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
 {
     private readonly bool[,] _cut = new bool[endpointCount, endpointCount];
     private readonly long[,] _lastDue = new long[endpointCount, endpointCount];
-    private readonly int[,] _lastHeartbeatSequence = new int[endpointCount, endpointCount];
+    private readonly Dictionary<(int From, int To, Type Type), int> _lastHeartbeatSequence = [];
     private readonly List<Packet> _buffered = [];
 
     // The nonce of the latest recovery that each node has announced.
@@ -128,16 +128,18 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
         && newest != registration.Nonce;
 
     /// <summary>
-    /// Records the arrival of a message, and returns false for a heartbeat or a response that a later one has overtaken. The real
-    /// transport delivers them in order.
+    /// Records the arrival of a message, and returns false for a heartbeat or a response that a later one of its kind has
+    /// overtaken. The real transport delivers them in order.
     /// </summary>
     public bool ArrivesInOrder(in SimEvent delivery)
     {
         if (delivery.Payload is not (Heartbeat or HeartbeatResponse))
             return true;
-        ref var last = ref _lastHeartbeatSequence[delivery.From, delivery.To];
-        last = Math.Max(last, delivery.Number);
-        return last == delivery.Number;
+        var stream = (delivery.From, delivery.To, delivery.Payload.GetType());
+        if (delivery.Number < _lastHeartbeatSequence.GetValueOrDefault(stream))
+            return false;
+        _lastHeartbeatSequence[stream] = delivery.Number;
+        return true;
     }
 
     /// <summary>Encodes and decodes a message if the run serializes messages, and otherwise returns it unchanged.</summary>
