@@ -112,7 +112,8 @@ internal sealed class MapPoller
                     .ExecuteAsync(node, new CellRequest(CellCommand.Enable), cancellationToken)
                     .ConfigureAwait(false);
                 placement = enabled?.Committed?.Configuration.Placement;
-                problem = enabled is null ? problem : $"{node} has refused to create the map: {enabled.Message}";
+                if (enabled is not null)
+                    problem = $"{node} has refused to create the map: {enabled.Message}";
             }
             if (placement is not { Map.ClusterId: not 0 })
                 continue;

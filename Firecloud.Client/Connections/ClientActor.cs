@@ -41,7 +41,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private const int RoundsPerRediscovery = 8; // Unresponsive seeds are retried less often while a member is available.
     private const int IdleAfterMs = 2000;
 
-    // A whole second would use the SharedTimer, which wakes five times as often.
+    // Just under 1 s, because a 1 s interval would run on the SharedTimer, which wakes the process five times as often.
     private static readonly TimeSpan IdleTickInterval = TimeSpan.FromMilliseconds(990);
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MaxFlushDeferral = TimeSpan.FromMilliseconds(5);

@@ -54,7 +54,8 @@ internal sealed class BatchWindow(int maxInFlight)
     {
         if (_inFlight.Count == MaxTrackedBatches)
             _inFlight.Dequeue();
-        _inFlight.Enqueue((first, _lastSentMs = nowMs));
+        _inFlight.Enqueue((first, nowMs));
+        _lastSentMs = nowMs;
     }
 
     /// <summary>Records a response to an item. This removes the item's batch and all earlier batches from the window.</summary>

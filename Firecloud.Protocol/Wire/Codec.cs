@@ -171,7 +171,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             epoch |= (ulong)(nextByte & 0x7F) << shift;
             if ((nextByte & 0x80) == 0)
                 return epoch <= uint.MaxValue ? (uint)epoch : 0;
-            if ((shift += 7) > 28)
+            shift += 7;
+            if (shift > 28)
                 break;
         }
         return 0;

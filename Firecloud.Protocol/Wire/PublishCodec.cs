@@ -36,9 +36,10 @@ internal static class PublishCodec
         var parts = new MessagePart[reader.ReadCount(MinPartBytes)];
         for (var i = 0; i < parts.Length; i++)
         {
-            var part = parts[i] = new MessagePart(reader.ReadBytes(), reader.ReadInt32(), reader.ReadInt32(), reader.ReadBytes());
+            var part = new MessagePart(reader.ReadBytes(), reader.ReadInt32(), reader.ReadInt32(), reader.ReadBytes());
             if (!part.IsValid)
                 throw new MalformedBytesException(DescribeInvalid(part));
+            parts[i] = part;
         }
         return new PublishBatch(from, id, receiverBoot, parts) { FollowsLoss = followsLoss };
     }

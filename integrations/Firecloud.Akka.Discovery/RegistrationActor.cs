@@ -52,8 +52,8 @@ internal sealed class RegistrationActor : ReceiveActor, IWithTimers
         {
             _reportedMember = member;
             _log.Warning(
-                "F408 This node forms no cluster, because the member {0} may still be running. Restart that node at the same "
-                    + "address. If all members have stopped, you can instead run 'firecloud delete-prefix {1}'.",
+                "F408 This node will not form a new cluster, because the member {0} may still be running. If it has stopped, "
+                    + "restart it at the same address. If all members have stopped, you can instead run 'firecloud delete-prefix {1}'.",
                 member,
                 Registration.Prefix(_registrar.Service)
             );

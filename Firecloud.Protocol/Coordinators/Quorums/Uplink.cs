@@ -11,7 +11,7 @@ internal readonly record struct LinkDelays(MemberSet Congested, long[] DelaysMs)
     public static LinkDelays None { get; } = new([], new long[Votes.MaxMembers]);
 }
 
-/// <summary>Detects that a node's own traffic fills its uplink, and keeps the members that share it in step.</summary>
+/// <summary>Detects that a node's uplink is saturated, and then delays new writes until lagging members catch up.</summary>
 /// <remarks>
 /// The fastest quorum sets the pace of the writes. A session with a smaller share of the uplink would fall ever further behind,
 /// and the replies to that member's clients would wait in its queue. Such a member catches up while new writes are held.

@@ -17,7 +17,7 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
     private const int MaxUnreservedCommands = 32;
     private const int MaxUnreservedKeys = 64;
 
-    // Commands with up to this many arguments are limited only by their number.
+    // A command with at most this many arguments counts toward MaxUnreservedCommands, but not toward MaxUnreservedKeys.
     private const int MaxShortArguments = 4;
 
     private readonly RespParser _parser = new(server.Settings.MaxQueryBytes, CommandTable.SizeRule);

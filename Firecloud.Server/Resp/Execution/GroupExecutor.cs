@@ -159,7 +159,7 @@ internal sealed class GroupExecutor(ServerContext server)
         } while (phases.MoveNext());
     }
 
-    // A commit stops if any of its clients may have left. The group then repeats the commands of the others.
+    // A shared commit is abandoned if any of its clients may have disconnected. The other clients' commands are then retried.
     private sealed class Writers(IReadOnlyList<Pipeline> pipelines) : IRemoteClient
     {
         public bool MayHaveLeft() => pipelines.Any(static pipeline => ((RespPipeline)pipeline).Client.Presence.MayHaveLeft());

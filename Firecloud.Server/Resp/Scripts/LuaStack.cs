@@ -99,7 +99,7 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     /// <summary>Charges the script's instruction budget for processing one value of the given size.</summary>
     public void ChargeValue(long bytes = 0) => budget.Charge(InstructionsPerValue + (bytes / BytesPerInstruction));
 
-    /// <summary>Charges the script's instruction budget for the size of a value that has already been charged.</summary>
+    /// <summary>Charges the script's instruction budget for a value's bytes, without the fixed cost per value.</summary>
     public void ChargeBytes(long bytes) => budget.Charge(bytes / BytesPerInstruction);
 
     public LuaErrorException BadArgument(int position, string reason) =>

@@ -89,7 +89,7 @@ public sealed class SlowLinkTests
     }
 
     [Fact]
-    public void Large_record_is_chosen_after_one_copy_and_then_reaches_all_members()
+    public void Large_record_is_sent_to_a_quorum_first_and_to_the_other_members_afterwards()
     {
         _cluster.UplinkBytesPerMs = 100 * BytesPerMsPerMbit;
         _cluster.ExtraResponseDelayMs[1] = _cluster.ExtraResponseDelayMs[2] = 5;

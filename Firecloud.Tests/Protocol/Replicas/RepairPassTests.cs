@@ -74,7 +74,7 @@ public class RepairPassTests
     }
 
     [Fact]
-    public void Repair_pass_copies_a_record_from_below_its_promise_only_if_a_quorum_has_accepted_it()
+    public void Repair_pass_copies_a_record_older_than_the_promised_ballot_only_if_a_quorum_has_accepted_it()
     {
         _group.Put([0, 1, 2], Enumerable.Range(10, 1000), sequence: 2);
         _group.Put([0, 1, 2], [2], sequence: 2, value: null);
@@ -89,7 +89,7 @@ public class RepairPassTests
     [Theory]
     [InlineData("v")]
     [InlineData(null)]
-    public void Comparison_reports_a_record_from_below_its_promise_to_the_owner_instead_of_copying_it(string? value)
+    public void Comparison_reports_a_record_older_than_the_promised_ballot_to_the_owner_instead_of_copying_it(string? value)
     {
         _group.Put([0], [1], sequence: 2, value);
         PromiseHigherBallot();

@@ -120,7 +120,7 @@ public class StateLossTests
     [Theory]
     [InlineData(100ul, false)]
     [InlineData(1ul, true)]
-    public void Empty_store_is_replaced_before_a_recovery_only_if_a_peer_knows_later_batches_of_it(ulong synced, bool isReplaced)
+    public void Empty_store_is_replaced_before_recovery_only_if_a_peer_detects_lost_writes(ulong synced, bool isReplaced)
     {
         _nodes[1] = CreateNode(1, CompleteStore(1) with { Id = 77 });
         ExchangeAllHeartbeats();

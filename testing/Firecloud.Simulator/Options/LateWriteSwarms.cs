@@ -36,7 +36,7 @@ internal static class LateWriteSwarms
             return focused with { Keys = 1, TransactionRate = 0, TransactionStopRate = 0, GroupTimeoutMs = 200 };
         }) { VariesVotes = false };
 
-    /// <summary>Gets the swarm in which shards move while a minority of a cell has such an interrupted write.</summary>
+    /// <summary>Gets the swarm in which shards move while only a minority of replicas has a failed owner's write.</summary>
     public static Swarm Moves { get; } = new("late-moves", (options, r) =>
         {
             var focused = WithOwnerFailures(MoveSwarms.RandomFaults.Focus(options, r), r, areOnlyFaults: false);

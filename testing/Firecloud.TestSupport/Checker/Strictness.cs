@@ -5,7 +5,7 @@
 // effect before the operation, or never.
 namespace Firecloud.TestSupport.Checker;
 
-/// <summary>Selects the completed operations that settle earlier writes with an unknown outcome.</summary>
+/// <summary>Specifies which later operations a write with an unknown outcome must precede if it takes effect.</summary>
 public enum Strictness
 {
     /// <summary>A write with an unknown outcome may take effect at any time after its call.</summary>
