@@ -72,7 +72,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
 
     /// <summary>Gets a value indicating whether the node reports to clients that it votes and is not demoted.</summary>
     public bool IsReady =>
-        Membership is null ? HasCompleteState : Membership.View is { State: NodeState.Voting } view && !view.Demoted.Contains(Slot);
+        Membership is null
+            ? HasCompleteState
+            : Membership.View is { State: NodeState.Voting } view && !view.Demoted.Contains(Slot);
 
     /// <summary>
     /// Gets or sets a value indicating whether the node recovers from the other members after it loses its state.

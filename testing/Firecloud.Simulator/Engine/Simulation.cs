@@ -537,12 +537,15 @@ internal sealed partial class Simulation
         }
     }
 
-    // Returns a healthy node whose epoch or whose usable members differ from the truth, or null.
-    private SimNode? FindWrongView() =>
-        Array.Find(Nodes, node =>
-            _workload.Healthy[node.Id]
-            && (node.Configuration.Epoch != Group.Newest.Configuration.Epoch || node.Usable != GetActualView(node.Id))
+    // Returns a healthy node that lags behind the epoch of another, or whose usable members differ from the truth, or null.
+    private SimNode? FindWrongView()
+    {
+        var healthy = Array.FindAll(Nodes, node => _workload.Healthy[node.Id]);
+        return Array.Find(healthy, node =>
+            node.Usable != GetActualView(node.Id)
+            || Array.Exists(healthy, other => other.Configuration.Epoch > node.Configuration.Epoch)
         );
+    }
 
     private void StartFinalWork()
     {
