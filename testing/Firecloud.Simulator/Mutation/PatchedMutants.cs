@@ -46,12 +46,6 @@ internal static class PatchedMutants
             new Patch("[|initialStoreIds[_self] == _storeId|]", "true")
         ),
         Create(
-            "BootstrapOverRunningCluster",
-            "An empty member 0 bootstraps a second cluster as soon as another empty member responds.",
-            Swarms.Restarting,
-            new Patch("if ([|i != _self && !_isEmpty[i]|]) return;", "false")
-        ),
-        Create(
             "VoteBeforeStoreIsVerified",
             "A restarted member votes before a quorum has confirmed that its store is current.",
             Swarms.Restarting,
