@@ -320,8 +320,8 @@ internal sealed class MembershipTracker
         _clock.Update(Configuration.Votes.AllMembers, _reachability.Reachable);
     }
 
-    // An idle cluster sends heartbeats less often, but new writes trigger a heartbeat on the next tick. Heartbeats report the last
-    // synced write, which lets the members detect a store that was rolled back to an old copy.
+    // An idle cluster sends heartbeats less often, but new writes trigger a heartbeat on the next tick. Heartbeats report the
+    // last synced write, which lets the members detect a store that was rolled back to an old copy.
     private void SendHeartbeatsIfDue()
     {
         var areAllMembersVoting = Usable == Configuration.Votes.AllMembers;

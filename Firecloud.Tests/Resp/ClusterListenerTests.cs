@@ -114,7 +114,11 @@ public sealed class ClusterListenerTests
         var stoppedPort = GetPort(cluster, 4);
         await cluster.CrashAsync(4);
         await UntilRedirectedAsync(first, "foo", cluster, 5);
-        Assert.Matches($":{stoppedPort}@0 slave,fail ", await first.ExecuteAsync("CLUSTER", "NODES"));
+        // The primary changes when the node is suspected, but the node has failed only when it is unreachable.
+        await UntilAsync(
+            async () => Regex.IsMatch(await first.ExecuteAsync("CLUSTER", "NODES"), $":{stoppedPort}@0 slave,fail "),
+            () => "The stopped node is not listed as failed."
+        );
     }
 
     [Fact]
