@@ -10,8 +10,8 @@
 // A member whose store already belongs to a cluster first waits for heartbeat responses from a quorum, counting itself. The
 // member may then vote, unless a response shows that its store is a stale copy (see StoreFreshnessCheck).
 //
-// The inputs are heartbeats, heartbeat responses and store events, which may be delayed, duplicated or lost. The class performs
-// no I/O and uses no clock or random source.
+// The inputs are heartbeats, heartbeat responses and store events, which may be delayed, duplicated or lost, but never arrive
+// from an earlier process. The class performs no I/O and uses no clock or random source.
 using System.Globalization;
 using System.IO.Hashing;
 using System.Text;
@@ -120,9 +120,12 @@ internal sealed class ClusterBootstrap
             OnStoreFailed(previous._failure!);
         else if (previous.State == NodeState.Voting && State == NodeState.VerifyingStore)
             State = NodeState.Voting; // The other members have already confirmed that this store is current.
-        else if (previous is { State: NodeState.Recovering, StaleStoreReason: null } && State == NodeState.Waiting)
+        else if (previous.State == NodeState.Joining && State != NodeState.Waiting)
+            State = NodeState.Joining; // The store already shows its new identity, but has not synced it.
+        else if (previous is { State: NodeState.Recovering, StaleStoreReason: null })
         {
-            // The replica continues its recovery, and may complete it before the first heartbeat response of this epoch.
+            // The replica continues its recovery. It is complete only when the replica reports its sync, which can happen before
+            // the first heartbeat response of this epoch.
             State = NodeState.Recovering;
             ClusterId = previous.ClusterId;
             InitialStoreIds = previous.InitialStoreIds;

@@ -185,6 +185,26 @@ public class StateLossTests
         Assert.NotNull(_nodes[1].StaleStoreReason);
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void New_epoch_does_not_let_a_member_vote_before_it_has_synced_its_identity(bool isInitialStore)
+    {
+        var storeId = isInitialStore ? InitialStoreIds[1] : 77;
+        var previous = CreateNode(1, new StoreIdentity(storeId));
+        ExchangeHeartbeatFrom(previous, 0);
+        _nodes[1] = CreateNode(1, CompleteStore(1) with { Id = storeId });
+        _nodes[1].InheritFrom(previous, unchangedSlots: [0, 1, 2, 3]);
+        ExchangeAllHeartbeats();
+        Assert.Equal(isInitialStore ? NodeState.Joining : NodeState.Recovering, _nodes[1].State);
+
+        if (isInitialStore)
+            _nodes[1].OnIdentitySynced();
+        else
+            _nodes[1].OnRecoveryProgress(null);
+        Assert.Equal(NodeState.Voting, _nodes[1].State);
+    }
+
     // During a reconfiguration, every node creates a new ClusterBootstrap instance for the new epoch.
     [Fact]
     public void Stale_store_is_still_detected_after_a_membership_change()
