@@ -4,6 +4,7 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Simulator.Engine;
 
@@ -13,9 +14,6 @@ internal sealed class SimMaster
     private readonly SimNode _node;
     private readonly Reconfigurator _reconfigurator;
     private readonly MapExchange? _maps; // Null if the run has a single replica group.
-
-    // Simulated packets have no destination actor, so these nonces identify the range slices that belong to re-replication.
-    private readonly HashSet<ulong> _pageNonces = [];
     private ConfigurationRecord? _awaitingPause;
 
     public SimMaster(Simulation simulation, SimNode node)
@@ -95,7 +93,7 @@ internal sealed class SimMaster
             case MapUpdate update:
                 _maps!.OnUpdate(update, response => Send(from, response));
                 break;
-            case RangeSlice slice when _pageNonces.Contains(slice.Nonce):
+            case RangeSlice slice when _node.SliceReceivers[slice.Nonce] == ReplicaReceiver.Reconfigurator:
                 _reconfigurator.OnSlice(slice);
                 break;
             case IngestAck ack:
@@ -117,10 +115,7 @@ internal sealed class SimMaster
         if (_maps is not null && _reconfigurator.IsPreferredMember)
             FlushMaps(_maps);
         foreach (var (member, query) in _reconfigurator.SliceRequests)
-        {
-            _pageNonces.Add(query.Nonce);
             _node.SendTo(member, query, _node.Coordinator!.Epoch);
-        }
         _reconfigurator.ReReplication?.SliceRequests.Clear();
         if (_reconfigurator.ReReplication?.Ingests is { } ingests)
         {

@@ -55,6 +55,7 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
     private readonly bool[,] _cut = new bool[endpointCount, endpointCount];
     private readonly long[,] _lastDue = new long[endpointCount, endpointCount];
     private readonly Dictionary<(int From, int To, Type Type), int> _lastHeartbeatSequence = [];
+    private readonly long[] _startSequence = new long[endpointCount]; // The SentCount at the latest start of each node.
     private readonly List<Packet> _buffered = [];
 
     // The nonce of the latest recovery that each node has announced.
@@ -127,16 +128,19 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
         && _recoveryNonces.TryGetValue(from, out var newest)
         && newest != registration.Nonce;
 
+    public void OnProcessStarted(int node) => _startSequence[node] = SentCount;
+
     /// <summary>
-    /// Records the arrival of a message, and returns false for a heartbeat or a response that a later one of its kind has
-    /// overtaken. The real transport delivers them in order.
+    /// Records the arrival of a message. Returns false for a heartbeat or a response that the real transport would not deliver,
+    /// because either process has been replaced or a later message of its kind has arrived.
     /// </summary>
     public bool ArrivesInOrder(in SimEvent delivery)
     {
         if (delivery.Payload is not (Heartbeat or HeartbeatResponse))
             return true;
         var stream = (delivery.From, delivery.To, delivery.Payload.GetType());
-        if (delivery.Number < _lastHeartbeatSequence.GetValueOrDefault(stream))
+        var isOfOldSession = delivery.Number <= Math.Max(_startSequence[delivery.From], _startSequence[delivery.To]);
+        if (isOfOldSession || delivery.Number < _lastHeartbeatSequence.GetValueOrDefault(stream))
             return false;
         _lastHeartbeatSequence[stream] = delivery.Number;
         return true;

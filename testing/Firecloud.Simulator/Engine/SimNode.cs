@@ -40,6 +40,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     public SimMaster Master { get; private set; } = null!;
     public SimCellLinks? Links { get; private set; }
 
+    /// <summary>Gets the actor to which each slice is addressed, by its nonce. Simulated packets name only the node.</summary>
+    public Dictionary<ulong, ReplicaReceiver> SliceReceivers { get; } = [];
+
     /// <summary>Gets the host of the node's heartbeats, or null if the simulator sets the node's view directly.</summary>
     public SimMembership? Membership { get; private set; }
 
@@ -164,6 +167,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             && !simulation.Rules.Reconfiguration.IsStoreOf(Store.Identity.JoinedInEpoch, Configuration.Members[Slot])
         )
             DiscardStore(isWiped: true);
+        simulation.Network.OnProcessStarted(id);
         Membership = simulation.Options.ExchangesHeartbeats ? new SimMembership(simulation, this, _clock) : null;
         Coordinator = new Coordinator(
             Configuration,
@@ -340,7 +344,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             Membership.OnConfigurationReply(from, reply);
             return;
         }
-        var isReplicaSlice = _replica.IsOwnSlice(message);
+        var isReplicaSlice = message is RangeSlice slice && SliceReceivers[slice.Nonce] == ReplicaReceiver.Replica;
         var isForReplica = message is RangeSlice ? isReplicaSlice : Packet.IsForReplica(message);
         var localEpoch = isForReplica ? _replica.Epoch : Coordinator!.Epoch;
         // A real node filters frames, and its actors send each other local messages without a frame.
@@ -353,8 +357,6 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         }
         if (!isReplicaSlice && (Master.TryHandle(from, message) || Ranges?.TryHandle(from, message) == true))
             return;
-        if (!isReplicaSlice && message is RangeSlice)
-            return; // Ignore a range slice that was requested before the node restarted.
         if (message is Ingest ingest)
         {
             _replica.OnIngest(ingest, from);

@@ -13,7 +13,6 @@ internal sealed class SimReplica
     private readonly Simulation _simulation;
     private readonly SimNode _node;
     private readonly Replica _replica;
-    private readonly HashSet<ulong> _pageNonces = [];
     private long _micros;
     private ReplicaMessage[] _awaitingSync = []; // The messages that wait for the current sync to complete.
 
@@ -61,12 +60,6 @@ internal sealed class SimReplica
 
     /// <summary>Gets the number of keys for which two replicas stored different values under the same version.</summary>
     public long DivergentKeyCount => _replica.AntiEntropy.DivergenceCount;
-
-    /// <summary>
-    /// Returns true if the message is a range slice that this replica requested. The nonce decides, because simulated packets do
-    /// not name the receiving actor.
-    /// </summary>
-    public bool IsOwnSlice(object message) => message is RangeSlice slice && _pageNonces.Contains(slice.Nonce);
 
     /// <returns>False if the message is not addressed to the replica.</returns>
     public bool TryHandle(object message)
@@ -201,8 +194,8 @@ internal sealed class SimReplica
 
     private void Send(in ReplicaMessage outgoing)
     {
-        if (outgoing.Message is RangeSliceRequest request)
-            _pageNonces.Add(request.Nonce);
+        if (outgoing.Message is RangeSlice slice && SimGroup.NodeAt(_node.Configuration, outgoing.Member) is >= 0 and var reader)
+            _simulation.Nodes[reader].SliceReceivers[slice.Nonce] = outgoing.To;
         switch (outgoing.Message)
         {
             case RecoveryCompleted:
