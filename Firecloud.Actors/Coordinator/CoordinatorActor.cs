@@ -273,7 +273,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var admitted = _node.TestHooks is { } hooks ? hooks.FilterLocalRequest(pending) : pending;
         if (admitted is null)
             return;
-        if (admitted.Flow.IsUser)
+        if (admitted.Flow is { IsUser: true, IsNoTouch: false })
             RecordUse(admitted.Key, admitted.Operation);
         var activity = _telemetry.Traces.OnSubmitting(admitted);
         _coordinator.Submit(admitted);

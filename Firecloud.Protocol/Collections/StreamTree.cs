@@ -77,20 +77,20 @@ internal sealed class StreamTree
         Tree = Tree.Splice(Length, Exists ? 1 : 0, [metadata.Encode()]);
     }
 
-    /// <summary>Removes between 0 and <see cref="Length"/> of the oldest entries.</summary>
-    public void RemoveFirst(long count) => Tree = Tree.RemoveRange(0, count);
+    /// <summary>Removes consecutive entries, which must exist. Position 0 is the oldest entry.</summary>
+    public void RemoveRange(long start, long count) => Tree = Tree.RemoveRange(start, count);
 
-    /// <summary>Removes entries, and returns the number of those that existed.</summary>
-    public long Remove(IEnumerable<StreamId> ids)
+    /// <summary>Removes entries, and returns the IDs of those that existed.</summary>
+    public HashSet<StreamId> Remove(IEnumerable<StreamId> ids)
     {
         var records = FindRecords(ids.Distinct().Select(StreamEntry.GetKey));
         if (records.Length == 0)
-            return 0;
+            return [];
         var highest = records.Max(record => StreamId.FromKey(record.Name).Value);
         if (highest > Metadata.MaxDeletedId.Value)
             SetMetadata(Metadata with { MaxDeletedId = new(highest) });
         ReplaceRecords(records, []);
-        return records.Length;
+        return [.. records.Select(record => StreamId.FromKey(record.Name))];
     }
 
     public ConsumerGroup? FindGroup(byte[] name) =>
@@ -119,6 +119,8 @@ internal sealed class StreamTree
         foreach (var id in ids)
             previous = id.Value > previous ? id.Value : throw new MalformedBytesException(StreamRecords.OutOfOrder);
     }
+
+    internal StreamId GetIdAt(long position) => Length == 0 ? default : StreamId.FromKey(Tree.GetAt([position])[0].Name);
 
     internal CollectionMember[] FindRecords(IEnumerable<byte[]> keys) => [.. Tree.Find([.. keys]).OfType<CollectionMember>()];
 
@@ -168,6 +170,4 @@ internal sealed class StreamTree
         CheckOrder(entries.Select(entry => entry.Id));
         return entries;
     }
-
-    private StreamId GetIdAt(long position) => Length == 0 ? default : StreamId.FromKey(Tree.GetAt([position])[0].Name);
 }

@@ -37,6 +37,9 @@ internal sealed class Flow(string principal, bool isUser = true)
     /// <summary>Gets the client whose writes stop when it may have left, or null for a caller in this process.</summary>
     public IRemoteClient? Client { get; init; }
 
+    /// <summary>Gets or sets a value indicating whether the flow's reads leave the eviction order of caches unchanged.</summary>
+    public bool IsNoTouch { get; set; }
+
     /// <summary>Gets a hash of <see cref="Principal"/>, which is the same on every member.</summary>
     public ulong PrincipalId { get; } = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(principal.AsSpan()));
 

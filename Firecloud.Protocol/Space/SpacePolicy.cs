@@ -19,8 +19,8 @@ internal sealed record SpaceReport(DiskSpaceStatus Disk, long SizeBytes, long Ca
     /// <summary>Gets the placeholder report that is used until the store has been measured.</summary>
     public static SpaceReport None { get; } = new(DiskSpaceStatus.NoDisk with { HeadroomBytes = long.MaxValue }, 0, 0, 0);
 
-    /// <summary>Gets the number of bytes of the store's capacity that are no longer available for new values.</summary>
-    public long UsedBytes => Math.Max(0, CapacityBytes - Disk.HeadroomBytes);
+    /// <summary>Gets the used bytes of the store's capacity, including the writes that await a flush.</summary>
+    public long UsedBytes => Math.Max(0, CapacityBytes - Disk.HeadroomBytes) + Disk.BufferedBytes;
 
     public bool IsOnDisk { get; init; }
 

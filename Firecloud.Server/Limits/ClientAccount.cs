@@ -221,7 +221,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     {
         LeaveDebt();
         User = user;
-        Flow = new Flow(user ?? _anonymousName) { Client = client };
+        Flow = new Flow(user ?? _anonymousName) { Client = client, IsNoTouch = Flow.IsNoTouch };
         _debt = user is null ? TimeSpan.Zero : budget.TakeDebt(user);
     }
 

@@ -26,7 +26,9 @@ public sealed class StreamTreeTests
         group => new StreamCounter(group.Stream).GetLag(group.State),
         group => new StreamClaim(OtherConsumer, 0).ClaimNext(group, new(5, 0), 4, 0),
         group => group.RemoveConsumer(OtherConsumer),
-        group => group.Stream.RemoveFirst(group.Stream.Length / 2),
+        group => new StreamRemoval(group.Stream, ReferencePolicy.Delete).AcknowledgeAndRemove(group, [new(11, 0)]),
+        group => new StreamRemoval(group.Stream, ReferencePolicy.Delete).Trim(1, group.Stream.Length),
+        group => group.Stream.RemoveRange(0, group.Stream.Length / 2),
         group => group.Destroy(),
     ];
 
@@ -51,7 +53,7 @@ public sealed class StreamTreeTests
         store.Run(
             entries
                 .Select(entry => StreamOperations.CreateEdit(stream => stream.Append(entry)))
-                .Prepend(StreamOperations.CreateEdit(stream => stream.RemoveFirst(400)))
+                .Prepend(StreamOperations.CreateEdit(stream => stream.RemoveRange(0, 400)))
         );
         store.PageGets = 0;
         store.Run(StreamOperations.CreateEdit(Append));
@@ -70,8 +72,24 @@ public sealed class StreamTreeTests
         void Trim(StreamTree stream)
         {
             runs++;
-            stream.RemoveFirst(1);
+            stream.RemoveRange(0, 1);
         }
+    }
+
+    [Fact]
+    public void Trim_of_acknowledged_entries_skips_at_most_1000_pending_entries()
+    {
+        var store = CreateStream(1100, 4096);
+        Run(store, group => group.Acknowledge([new(5, 0), new(1002, 0), new(1004, 0)]));
+        StreamId[] remaining = [];
+
+        Run(store, group =>
+        {
+            new StreamRemoval(group.Stream, ReferencePolicy.RequireAcknowledged).Trim(1100, 1100);
+            remaining = [.. group.Stream.Find([new(5, 0), new(1001, 0), new(1002, 0), new(1004, 0)]).Keys];
+        });
+
+        Assert.Equal([new(1001, 0), new(1004, 0)], remaining);
     }
 
     [Fact, Trait("Category", "Extended")]

@@ -10,6 +10,7 @@ public sealed class CommandRefusalTests(ScriptServerFixture fixture)
     [Theory]
     [InlineData("pfadd secret", "PFADD", "ERR unknown command 'pfadd', with args beginning with: 'secret' Firecloud")]
     [InlineData("MULTI;PFADD secret", "PFADD", "ERR unknown command 'PFADD', with args beginning with: ")]
+    [InlineData("HSETEX secret ex 9 FIELDS 1 f v", "HSETEX EX", "ERR unknown command 'HSETEX' with the option EX. Individual")]
     [InlineData("secret", "unknown", "ERR unknown command 'secret', with args beginning with: ")]
     [InlineData("CLIENT secret", "CLIENT unknown", "ERR unknown subcommand 'secret'. Try CLIENT HELP.")]
     [InlineData("MULTI;MEMORY stats", "MEMORY STATS", "ERR unknown subcommand 'stats'. Try MEMORY HELP.")]

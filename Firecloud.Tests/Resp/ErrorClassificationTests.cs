@@ -28,6 +28,11 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("ZADD @ 1e999 m")]
     [InlineData("ZCOUNT @ x 1")]
     [InlineData("ZUNION 0 @")]
+    [InlineData("MSETEX 2 @ x")]
+    [InlineData("HGETEX @ NOSUCH FIELDS 1 f")]
+    [InlineData("HGETEX @ PERSIST PERSIST FIELDS 1 f")]
+    [InlineData("XDELEX @ IDS 2 1")]
+    [InlineData("BITOP DIFF1 @ @2")]
     public async Task Standard_Redis_error_is_recognized_and_can_be_caught_by_a_script(string commands)
     {
         var (error, inScript) = await RunAsync(commands);
@@ -48,6 +53,7 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("ZUNION 1 @ WEIGHTS -0x1")]
     [InlineData("SETRANGE @ 2000000 x")]
     [InlineData("SETBIT @ 4000000000 1")]
+    [InlineData("HSETEX @ EX 9 FIELDS 1 f x")]
     [InlineData("MEMORY STATS")]
     [InlineData("PFADD @ x")]
     [InlineData("NOSUCH")]

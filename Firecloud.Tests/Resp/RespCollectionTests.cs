@@ -166,6 +166,7 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
     [InlineData("SORT u:a:1 BY LIMIT STORE other")]
     [InlineData("SORT u:a:1 STORE u:a:2 STORE other")]
     [InlineData("BITOP OR u:a:1 other")]
+    [InlineData("MSETEX 2 u:a:1 v other v EX 9")]
     [InlineData("SMOVE u:a:1 other m")]
     public async Task Command_is_denied_when_the_user_may_not_access_one_of_its_keys(string command)
     {

@@ -1,5 +1,7 @@
+using System.Text.RegularExpressions;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -33,6 +35,17 @@ public sealed class ServerProbeTests(ScriptServerFixture fixture)
         var expected = $"run_id:[0-9a-f]{{40}}.*used_memory_peak_human:[0-9.]+M.*total_net_input_bytes:{input}.*role:master";
         Assert.Matches(expected, await client.ExecuteAsync("INFO"));
         Assert.Matches(expected, await client.EvalAsync("return redis.call('INFO')"));
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Used_memory_includes_the_writes_that_a_store_on_disk_has_not_flushed()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.resp.listen = \"127.0.0.1:0\"", onDisk: true);
+        await cluster.StartRespServerAsync(0);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync("MSET", "a", new string('v', 600_000), "b", new string('v', 600_000));
+
+        await Polling.UntilAsync(async () => Regex.IsMatch(await client.ExecuteAsync("INFO", "memory"), @"used_memory:\d{7}"));
     }
 
     [Fact]

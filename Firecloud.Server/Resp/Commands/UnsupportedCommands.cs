@@ -1,3 +1,4 @@
+using Firecloud.Server.Resp.Commands.Collections;
 using Firecloud.Server.Resp.Execution;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -12,27 +13,32 @@ internal static class UnsupportedCommands
     public static IReadOnlyList<(string Family, string Alternative, string[] Names)> Families { get; } =
     [
         ("Functions", "Firecloud does not store function libraries. Use EVAL or EVALSHA.", ["FCALL", "FCALL_RO", "FUNCTION"]),
-        ("Modules", "Firecloud has no modules. Use the core data types.", ["JSON.GET", "JSON.SET", "FT.CREATE", "FT.SEARCH"]),
-        ("Monitoring", "The audit log (firecloud.security.audit) records writes.", ["MONITOR"]),
         (
-            "Hash field expiration",
-            "Individual fields cannot expire. Set an expiration on the entire key with EXPIRE, or store the field as a separate key.",
+            "Modules",
+            "Firecloud has no modules. Use the core data types.",
+            ["JSON.GET", "JSON.SET", "FT.CREATE", "FT.SEARCH", "FT.INFO", "TS.CREATE", "TS.ADD", "BF.RESERVE", "BF.ADD"]
+        ),
+        (
+            "Vector sets",
+            "Firecloud has no similarity search. Keep these keys in Redis or in a vector database.",
             [
-                "HEXPIRE",
-                "HPEXPIRE",
-                "HEXPIREAT",
-                "HPEXPIREAT",
-                "HTTL",
-                "HPTTL",
-                "HEXPIRETIME",
-                "HPEXPIRETIME",
-                "HPERSIST",
-                "HGETEX",
-                "HSETEX",
+                "VADD",
+                "VCARD",
+                "VDIM",
+                "VEMB",
+                "VGETATTR",
+                "VINFO",
+                "VISMEMBER",
+                "VLINKS",
+                "VRANDMEMBER",
+                "VRANGE",
+                "VREM",
+                "VSETATTR",
+                "VSIM",
             ]
         ),
-        ("Other string commands", "Use SET with an expiration for each key, inside MULTI and EXEC.", ["MSETEX"]),
-        ("Other stream commands", "Use XACK and XDEL, inside MULTI and EXEC.", ["XDELEX", "XACKDEL"]),
+        ("Monitoring", "The audit log (firecloud.security.audit) records writes.", ["MONITOR"]),
+        ("Hash field expiration", HashFieldOptions.NoExpiry, ["HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT"]),
         (
             "HyperLogLog and geospatial indexes",
             "Firecloud treats these values as opaque bytes. Read the value, modify it in the client, and write it back with FIRECLOUD.CAS.",
@@ -69,7 +75,9 @@ internal static class UnsupportedCommands
                 "REPLCONF",
                 "DUMP",
                 "RESTORE",
+                "RESTORE-ASKING",
                 "MIGRATE",
+                "TRIMSLOTS",
             ]
         ),
         (
@@ -81,7 +89,7 @@ internal static class UnsupportedCommands
         (
             "Other administration",
             "See FIRECLOUD.STATUS, FIRECLOUD.NODES, INFO, and docs/reference/status.md.",
-            ["ACL", "SHUTDOWN", "DEBUG"]
+            ["ACL", "SHUTDOWN", "DEBUG", "LOLWUT", "PFDEBUG", "PFSELFTEST"]
         ),
     ];
 

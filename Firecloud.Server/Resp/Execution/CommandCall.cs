@@ -175,6 +175,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         }
     }
 
+    /// <summary>Sets whether the client's later reads leave the eviction order of caches unchanged.</summary>
+    public void SetNoTouch(bool isOn) => Account.Flow.IsNoTouch = isOn;
+
     /// <summary>Creates an object that reads and deletes key ranges with the permissions of the client's user.</summary>
     /// <remarks>Redis Cluster clients send the standard range commands to every primary, and combine the results.</remarks>
     public UserRanges CreateRanges(CancellationToken stop, bool outlastsClient = false) =>

@@ -91,7 +91,7 @@ internal sealed class GroupExecutor(ServerContext server)
     {
         // Requests in a connection's fair-queuing flow are discarded on disconnect. Unlock requests must still be sent, so they
         // use a separate flow.
-        var sharedFlow = new Flow(user);
+        var sharedFlow = new Flow(user) { IsNoTouch = IsNoTouch(group) };
         var flow = group.Pipelines is [RespPipeline only] ? only.Client.Account.Flow : sharedFlow;
         using var renewalTimer = group.NeedsRenewals ? new PeriodicTimer(RenewalInterval) : null;
         if (renewalTimer is not null)
@@ -125,6 +125,16 @@ internal sealed class GroupExecutor(ServerContext server)
         // Use the thread pool, because groups without store operations complete synchronously and could overflow the stack.
         foreach (var next in ready)
             _ = Task.Run(() => RunAsync(queue, next, user));
+    }
+
+    private static bool IsNoTouch(CommandGroup group)
+    {
+        for (var i = 0; i < group.Pipelines.Count; i++)
+        {
+            if (!((RespPipeline)group.Pipelines[i]).Client.Account.Flow.IsNoTouch)
+                return false;
+        }
+        return true;
     }
 
     // The gateway notices only the delay of the commit itself.

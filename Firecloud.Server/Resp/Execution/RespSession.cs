@@ -40,6 +40,9 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>The monotonic time at which the client connected, in milliseconds.</summary>
     public long ConnectedMs { get; } = time.MonotonicMs();
 
+    /// <summary>The time since the client connected, in whole seconds.</summary>
+    public long AgeSeconds => SecondsSince(ConnectedMs);
+
     /// <summary>The monotonic time of the last activity on the connection, in milliseconds.</summary>
     public long LastActivityMs { get; set; } = time.MonotonicMs();
 
@@ -110,7 +113,7 @@ internal sealed class RespSession(TimeProvider time)
     public string FormatClientInfo(ClientNotifications pushes, int database) =>
         string.Create(
             CultureInfo.InvariantCulture,
-            $"id={Id} addr={RemoteEndPoint} laddr={LocalEndPoint} fd=-1 name={Name} age={SecondsSince(ConnectedMs)} idle={SecondsSince(LastActivityMs)} "
+            $"id={Id} addr={RemoteEndPoint} laddr={LocalEndPoint} fd=-1 name={Name} age={AgeSeconds} idle={SecondsSince(LastActivityMs)} "
                 + $"flags={FormatFlags(pushes)} db={database} "
                 + $"sub={pushes.SubscriptionCount - pushes.PatternCount - pushes.ShardChannelCount} "
                 + $"psub={pushes.PatternCount} ssub={pushes.ShardChannelCount} "

@@ -15,6 +15,8 @@ internal static class Subcommands
         ["CLIENT"] = ["PAUSE", "UNPAUSE", "UNBLOCK", "MAINT_NOTIFICATIONS"],
         ["CONFIG"] = ["REWRITE", "RESETSTAT"],
         ["COMMAND"] = ["GETKEYSANDFLAGS"],
+        ["LATENCY"] = ["DOCTOR", "GRAPH", "HISTORY", "RESET"],
+        ["MODULE"] = ["LOAD", "LOADEX", "UNLOAD"],
         ["MEMORY"] = ["DOCTOR", "MALLOC-STATS", "PURGE", "STATS"],
         ["SCRIPT"] = ["DEBUG"],
     };

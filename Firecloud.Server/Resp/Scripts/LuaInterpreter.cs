@@ -194,7 +194,7 @@ internal sealed unsafe class LuaInterpreter : IDisposable
             if (type == LuaType.String)
                 text = ToSpan(_thread, i + 2);
             else if (type == LuaType.Number)
-                text = LuaNumbers.Format(_stack, _stack.ToNumber(i + 2), digits, isExact: true);
+                text = LuaNumbers.FormatExactly(_stack, _stack.ToNumber(i + 2), digits);
             else
                 error = "-ERR Lua redis lib command arguments must be strings or integers\r\n"u8;
             arguments[i] = text.ToArray();

@@ -13,6 +13,7 @@ internal static class LuaNumbers
     public const int MaxTextBytes = 32;
 
     private const double TwoToThe63 = 9223372036854775808.0;
+    private const int ExactFormatInstructions = 16 * LuaStack.InstructionsPerValue;
 
     private static readonly SearchValues<byte>[] DigitsByRadix = [.. Enumerable.Range(0, 37).Select(GetDigits)];
 
@@ -30,21 +31,29 @@ internal static class LuaNumbers
     public static ReadOnlySpan<byte> BeforeZero(ReadOnlySpan<byte> text) =>
         text.IndexOf((byte)0) is >= 0 and var length ? text[..length] : text;
 
-    /// <summary>
-    /// Formats a number with 14 significant digits, as Lua's tostring does, or with 17 if an exact result is requested.
-    /// </summary>
-    public static ReadOnlySpan<byte> Format(LuaStack lua, double number, Span<byte> buffer, bool isExact = false)
+    /// <summary>Formats a number with 14 significant digits, as Lua's tostring does.</summary>
+    public static ReadOnlySpan<byte> Format(LuaStack lua, double number, Span<byte> buffer)
     {
         var magnitude = Math.Abs(number);
-        if (double.IsInteger(number) && magnitude < (isExact ? 1e17 : 1e14) && (number != 0 || !double.IsNegative(number)))
-            return ((long)number).TryFormat(buffer, out var digits, provider: CultureInfo.InvariantCulture)
-                ? buffer[..digits]
-                : [];
+        if (double.IsInteger(number) && magnitude < 1e14 && (number != 0 || !double.IsNegative(number)))
+            return FormatInteger((long)number, buffer);
         // Fast path: if .NET's shortest round-trip format fits in 14 characters, it is identical to the output of "%.14g".
-        var isPlain = !isExact && magnitude is >= 1e-4 and < 1e14;
+        var isPlain = magnitude is >= 1e-4 and < 1e14;
         if (isPlain && number.TryFormat(buffer[..14], out var length, provider: CultureInfo.InvariantCulture))
             return buffer[..length];
-        return lua.FormatNatively(isExact ? "%.17g"u8 : "%.14g"u8, number);
+        return lua.FormatNatively("%.14g"u8, number);
+    }
+
+    /// <summary>Formats a number with the fewest digits that identify it, as Redis 8 does for an argument of a command.</summary>
+    public static ReadOnlySpan<byte> FormatExactly(LuaStack lua, double number, Span<byte> buffer)
+    {
+        if (!double.IsFinite(number))
+            return Format(lua, number, buffer);
+        if (double.IsInteger(number) && Math.Abs(number) <= TwoToThe63 / 2)
+            return FormatInteger((long)number, buffer);
+        lua.Budget.Charge(ExactFormatInstructions);
+        var (digits, scale) = GetShortestDigits(Math.Abs(number));
+        return buffer[..Encoding.ASCII.GetBytes((number < 0 ? "-" : "") + PlaceDigits(digits, scale), buffer)];
     }
 
     /// <summary>Parses a number, ignoring leading and trailing white space.</summary>
@@ -86,6 +95,33 @@ internal static class LuaNumbers
 
     public static bool StartsWith(ReadOnlySpan<byte> text, string word) =>
         text.Length >= word.Length && Ascii.EqualsIgnoreCase(text[..word.Length], word);
+
+    private static ReadOnlySpan<byte> FormatInteger(long number, Span<byte> buffer) =>
+        number.TryFormat(buffer, out var length, provider: CultureInfo.InvariantCulture) ? buffer[..length] : [];
+
+    // Returns the significant digits of a positive number, and the power of ten of the last one.
+    private static (string Digits, int Scale) GetShortestDigits(double number)
+    {
+        var parts = number.ToString(CultureInfo.InvariantCulture).Split('E');
+        var exponent = parts is [_, var text] ? int.Parse(text, CultureInfo.InvariantCulture) : 0;
+        var point = parts[0].IndexOf('.', StringComparison.Ordinal);
+        var wholeLength = point < 0 ? parts[0].Length : point;
+        var digits = parts[0].Replace(".", "", StringComparison.Ordinal).TrimEnd('0');
+        return (digits.TrimStart('0'), exponent + wholeLength - digits.Length);
+    }
+
+    // Chooses between the plain and the scientific notation with the thresholds of Redis.
+    private static string PlaceDigits(string digits, int scale)
+    {
+        var wholeLength = digits.Length + scale;
+        var exponent = wholeLength - 1;
+        if (scale is >= 0 and < 8)
+            return digits.PadRight(wholeLength, '0');
+        if (scale < 0 && (scale > -7 || Math.Abs(exponent) < 4))
+            return wholeLength > 0 ? digits.Insert(wholeLength, ".") : $"0.{digits.PadLeft(-scale, '0')}";
+        var mantissa = digits.Length > 1 ? digits.Insert(1, ".") : digits;
+        return string.Create(CultureInfo.InvariantCulture, $"{mantissa}e{exponent:+0;-0}");
+    }
 
     private static unsafe int ScanMagnitude(LuaStack lua, ReadOnlySpan<byte> text, out double number)
     {

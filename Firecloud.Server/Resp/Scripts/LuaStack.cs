@@ -33,7 +33,7 @@ internal sealed unsafe class LuaStack(nint main, nint thread, LuaAllocator memor
     /// <summary>Lua 5.1's limit on the number of values on the stack of a C function.</summary>
     public const int MaxValues = 8000;
 
-    private const int InstructionsPerValue = 4;
+    public const int InstructionsPerValue = 4;
     private const int BytesPerInstruction = 32;
     private const int ValueBytes = 16;
 

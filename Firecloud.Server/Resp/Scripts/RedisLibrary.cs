@@ -145,7 +145,7 @@ internal static class RedisLibrary
                 lua,
                 writer,
                 ',',
-                LuaNumbers.Format(lua, lua.ToNumber(-1), stackalloc byte[LuaNumbers.MaxTextBytes], isExact: true)
+                LuaNumbers.FormatExactly(lua, lua.ToNumber(-1), stackalloc byte[LuaNumbers.MaxTextBytes])
             );
         else if (TryPushField(lua, table, "big_number"u8, LuaType.String))
             WriteNumeral(lua, writer, '(', ToSpan(lua.L, -1));

@@ -44,6 +44,13 @@ internal static partial class RedisErrorTexts
         "ERR Mandatory argument FIELDS is missing or not at the right position",
         "ERR Number of fields must be a positive integer",
         "ERR The `numfields` parameter must match the number of arguments",
+        "ERR missing FIELDS argument",
+        "ERR FIELDS keyword specified multiple times",
+        "ERR invalid number of fields",
+        "ERR wrong number of arguments",
+        "ERR Only one of FXX or FNX arguments can be specified",
+        "ERR invalid numkeys value",
+        "ERR wrong number of key-value pairs",
         "ERR index out of range",
         "ERR COUNT can't be negative",
         "ERR MAXLEN can't be negative",
@@ -89,6 +96,9 @@ internal static partial class RedisErrorTexts
                     \ '[a-z_|-]+'\ command\z
                 | ERR\ Unsupported\ option\x20
                 | ERR\ Unrecognized\ option\ '
+                | ERR\ unknown\ argument:\x20
+                | ERR\ Only\ one\ of\ EX,\ PX,\ EXAT,\ PXAT\ or\ [A-Z]+\ arguments\ can\ be\ specified\z
+                | ERR\ BITOP\ [A-Z1]+\ must\ be\ called\ with\ at\ least\ two\ source\ keys\.\z
                 | ERR\ (?:Unrecognized\ XCLAIM\ option|unknown\ subcommand\ or\ wrong\ number\ of\ arguments\ for)\ '
                 | ERR\ Invalid\ (?:min-idle-time|[A-Z]+\ option)\ argument\ for\ X
                 | ERR\ The\ [A-Z]+\ option\ is\ only\ supported\ by\ XREADGROUP

@@ -32,6 +32,8 @@ internal static class StreamErrors
     public const string IdBelowEntry = "ERR The ID specified in XSETID is smaller than the target stream top item";
     public const string AddedBelowLength = "ERR The entries_added specified in XSETID is smaller than the target stream length";
     public const string InvalidCount = "ERR COUNT must be > 0";
+    public const string InvalidIdCount = "ERR Number of IDs must be a positive integer";
+    public const string TooFewIds = "ERR The `numids` parameter must match the number of arguments";
     public const string GroupExists = "BUSYGROUP Consumer Group name already exists";
 
     public static readonly string[] Constant =
@@ -60,6 +62,8 @@ internal static class StreamErrors
         IdBelowEntry,
         AddedBelowLength,
         InvalidCount,
+        InvalidIdCount,
+        TooFewIds,
         GroupExists,
     ];
 

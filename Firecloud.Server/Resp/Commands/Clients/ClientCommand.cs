@@ -38,7 +38,7 @@ internal static class ClientCommand
         new("CLIENT", -2, CommandFlags.Fast)
         {
             Syntax =
-                "ID | GETNAME | SETNAME name | SETINFO LIB-NAME | LIB-VER text | INFO | LIST [ID id …] | KILL … | REPLY ON | OFF | SKIP | NO-EVICT ON | OFF | TRACKING ON | OFF [BCAST] [PREFIX prefix …] [OPTIN | OPTOUT] [NOLOOP] | CACHING YES | NO | TRACKINGINFO",
+                "ID | GETNAME | SETNAME name | SETINFO LIB-NAME | LIB-VER text | INFO | LIST [ID id …] | KILL … | REPLY ON | OFF | SKIP | NO-EVICT ON | OFF | NO-TOUCH ON | OFF | TRACKING ON | OFF [BCAST] [PREFIX prefix …] [OPTIN | OPTOUT] [NOLOOP] | CACHING YES | NO | TRACKINGINFO",
             Group = "connection",
             Since = "2.4.0",
             Subcommands = SubcommandNames,
@@ -46,6 +46,7 @@ internal static class ClientCommand
             Summary = "Inspects and configures the current connection, and lists or closes client connections.",
             Differences =
                 "LIST and KILL require the `admin` permission and cover only the clients of this node. NO-EVICT has no effect. "
+                + "With NO-TOUCH, writes still count as a use of a cache entry, and TOUCH does not. "
                 + "TRACKING requires RESP3 and does not support REDIRECT. A client's own write command invalidates its keys before the response, even if the command changes nothing. "
                 + "NOLOOP suppresses only writes that replace or delete the whole value, such as a plain SET or DEL. PAUSE, UNPAUSE and UNBLOCK are not supported.",
             Run = call =>
@@ -83,8 +84,13 @@ internal static class ClientCommand
                 return SetName(call);
             case "SETINFO" when call.Count == 4:
                 return SetInfo(call);
-            case "NO-EVICT" or "NO-TOUCH" when call.Count == 3:
-                return call.Is(2, "ON") || call.Is(2, "OFF") ? writer => writer.Ok() : Fail(RespErrors.Syntax);
+            case "NO-EVICT" or "NO-TOUCH" when call.Count == 3 && !call.Is(2, "ON") && !call.Is(2, "OFF"):
+                return Fail(RespErrors.Syntax);
+            case "NO-EVICT" when call.Count == 3:
+                return writer => writer.Ok();
+            case "NO-TOUCH" when call.Count == 3:
+                call.SetNoTouch(call.Is(2, "ON"));
+                return writer => writer.Ok();
             case "REPLY" when call.Count == 3:
                 return Reply(call);
             case "LIST":
@@ -205,6 +211,13 @@ internal static class ClientCommand
                     return Fail(error);
                 case "TYPE":
                     filters.Add(c => HasType(c, text));
+                    break;
+                case "MAXAGE":
+                    if (!call.TryGetInteger(i + 1, out var ageSeconds))
+                        return Fail("ERR maxage is not an integer or out of range");
+                    if (ageSeconds < 1)
+                        return Fail("ERR maxage should be greater than 0");
+                    filters.Add(c => c.Session.AgeSeconds >= ageSeconds);
                     break;
                 case "SKIPME" when call.Is(i + 1, "yes") || call.Is(i + 1, "no"):
                     skipSelf = call.Is(i + 1, "yes");

@@ -223,6 +223,7 @@ internal static class ConnectionCommands
         session.RepliesToSkip = 0;
         session.Database = 0;
         session.RefusedDatabase = null;
+        call.SetNoTouch(false);
         TransactionCommands.Discard(call);
         call.Client.Notifications.Reset();
         if (session.Anonymous is null)

@@ -151,23 +151,27 @@ internal static class CollectionCommands
     public static ResponseWriter LookUp(CommandCall call, Action<RespWriter, CollectionMember?> respond) =>
         call.Spec.Arity > 0
             ? Read(call, collection => collection.Find(call[2]), respond)
-            : Read(
-                call,
-                collection => collection.Find(call.Arguments[2..]),
-                (writer, found) =>
-                {
-                    // Repeated fields can make the response much larger than the hash.
-                    var bytes = found.Sum(member => member?.Value.Count ?? 0L);
-                    var maxBytes = call.Server.Settings.MaxOutputBytes;
-                    if (bytes <= maxBytes)
-                        writer.StreamArray(found.Length, i => respond(writer, found[i]));
-                    else
-                        writer.Error(
-                            $"ERR {call.Spec.Name} would return {bytes} bytes, but the limit is {maxBytes} "
-                                + $"(firecloud.advanced.resp.max-output). Read fewer fields of '{RespErrors.Excerpt(call[1])}'."
-                        );
-                }
-            );
+            : LookUp(call, call.Arguments[2..], respond);
+
+    /// <summary>Looks up the given fields or members, and responds with an array.</summary>
+    public static ResponseWriter LookUp(CommandCall call, byte[][] names, Action<RespWriter, CollectionMember?> respond) =>
+        Read(
+            call,
+            collection => collection.Find(names),
+            (writer, found) =>
+            {
+                // Repeated fields can make the response much larger than the hash.
+                var bytes = found.Sum(member => member?.Value.Count ?? 0L);
+                var maxBytes = call.Server.Settings.MaxOutputBytes;
+                if (bytes <= maxBytes)
+                    writer.StreamArray(found.Length, i => respond(writer, found[i]));
+                else
+                    writer.Error(
+                        $"ERR {call.Spec.Name} would return {bytes} bytes, but the limit is {maxBytes} "
+                            + $"(firecloud.advanced.resp.max-output). Read fewer fields of '{RespErrors.Excerpt(call[1])}'."
+                    );
+            }
+        );
 
     /// <summary>Handles SISMEMBER, SMISMEMBER and HEXISTS.</summary>
     public static ResponseWriter Contains(CommandCall call) => LookUp(call, (writer, member) => writer.Flag(member is not null));

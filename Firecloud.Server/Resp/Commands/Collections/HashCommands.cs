@@ -46,17 +46,7 @@ internal static class HashCommands
             "2.0.0",
             Fields,
             "Removes fields from a hash and returns the number of removed fields. Removing the last field deletes the key.",
-            call => Edit(call, Operation.FromUpdate(RemoveFields, CollectionValue.EncodeSet(call.Arguments.Skip(2))))
-        ),
-        Define(
-            "HGETDEL",
-            -5,
-            Writes | Fast,
-            "8.0.0",
-            "key FIELDS numfields field [field …]",
-            "Removes fields from a hash and returns their values, with null for each field that does not exist.",
-            GetAndRemove,
-            "Redis has this command only in version 8.0 and later."
+            call => Edit(call, CreateRemoval(call.Arguments.Skip(2)))
         ),
         Define(
             "HINCRBY",
@@ -127,6 +117,10 @@ internal static class HashCommands
         },
     ];
 
+    /// <summary>Creates the operation that removes fields from a hash.</summary>
+    public static Operation CreateRemoval(IEnumerable<byte[]> names) =>
+        Operation.FromUpdate(RemoveFields, CollectionValue.EncodeSet(names));
+
     private static CommandSpec DefineReadAll(
         string name,
         string summary,
@@ -134,30 +128,6 @@ internal static class HashCommands
     ) => Define(name, 2, Reads | Fast, "2.0.0", "key", summary, call => Read(call, SelectAll, respond), OrderDifference);
 
     private static ResponseWriter Get(CommandCall call) => LookUp(call, CollectionResponses.WriteFieldValue);
-
-    private static ResponseWriter GetAndRemove(CommandCall call)
-    {
-        if (!call.Is(2, "FIELDS"))
-            return Fail("ERR Mandatory argument FIELDS is missing or not at the right position");
-        if (!call.TryGetInteger(3, out var count) || count < 1)
-            return Fail("ERR Number of fields must be a positive integer");
-        var names = call.Arguments[4..];
-        if (count != names.Length)
-            return Fail("ERR The `numfields` parameter must match the number of arguments");
-        var response = Read(
-            call,
-            hash => hash.Find(names),
-            (writer, found) =>
-            {
-                var removed = new HashSet<byte[]>(BytesComparer.Instance);
-                writer.StreamArray(found.Length, i =>
-                    CollectionResponses.WriteFieldValue(writer, removed.Add(names[i]) ? found[i] : null)
-                );
-            }
-        );
-        call.Submit(call[1], Operation.FromUpdate(RemoveFields, CollectionValue.EncodeSet(names)));
-        return response;
-    }
 
     private static ResponseWriter Set(CommandCall call, Action<RespWriter, RespRequest> writeResponse) =>
         call.Count % 2 != 0

@@ -9,6 +9,8 @@ namespace Firecloud.Server.Resp.Commands.Streams;
 /// <param name="position">The position of the first argument to read.</param>
 internal sealed class StreamArguments(CommandCall call, int position)
 {
+    public const string PolicySyntax = "[KEEPREF | DELREF | ACKED]";
+
     // Each pending entry repeats the names of its group and its consumer.
     private const int MaxNameBytes = 512;
 
@@ -29,6 +31,13 @@ internal sealed class StreamArguments(CommandCall call, int position)
         position += isMatch ? 1 : 0;
         return isMatch;
     }
+
+    /// <summary>Reads the next argument if it is one of <see cref="PolicySyntax"/>, and returns null otherwise.</summary>
+    public ReferencePolicy? TryReadPolicy() =>
+        TryRead("KEEPREF") ? ReferencePolicy.Keep
+        : TryRead("DELREF") ? ReferencePolicy.Delete
+        : TryRead("ACKED") ? ReferencePolicy.RequireAcknowledged
+        : null;
 
     public byte[] Read()
     {

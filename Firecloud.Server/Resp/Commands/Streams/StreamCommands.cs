@@ -6,7 +6,7 @@ using static Firecloud.Server.Resp.Commands.Streams.StreamResponse;
 
 namespace Firecloud.Server.Resp.Commands.Streams;
 
-/// <summary>Implements the Redis commands that add, list and remove the entries of one stream.</summary>
+/// <summary>Implements the Redis commands that add, list and trim the entries of one stream.</summary>
 internal static class StreamCommands
 {
     public static readonly CommandSpec[] All =
@@ -27,7 +27,7 @@ internal static class StreamCommands
             Writes,
             "5.0.0",
             $"key {StreamTrim.Syntax}",
-            "Removes the oldest entries and returns their number.",
+            "Removes the oldest entries and returns their number. XDELEX describes KEEPREF, DELREF and ACKED.",
             Trim,
             StreamTrim.Difference
         ),
@@ -40,7 +40,6 @@ internal static class StreamCommands
         Define("XREVRANGE", -4, Reads, "5.0.0", "key end start [COUNT count]", "Acts like XRANGE in descending order.", call =>
             GetRange(call, isDescending: true)
         ),
-        Define("XDEL", -3, Writes | Fast, "5.0.0", "key id [id …]", "Removes entries and returns their number.", Delete),
         Define(
             "XSETID",
             -3,
@@ -121,14 +120,6 @@ internal static class StreamCommands
                 ? NullArray
                 : stream.GetRange(isDescending ? to : from, isDescending ? from : to, count, isDescending)
         );
-    }
-
-    private static ResponseWriter Delete(CommandCall call)
-    {
-        var arguments = new StreamArguments(call, 2);
-        var ids = arguments.ReadIds();
-        arguments.RequireEnd(StreamErrors.InvalidId);
-        return arguments.Run(stream => stream.Remove(ids));
     }
 
     private static ResponseWriter SetId(CommandCall call)

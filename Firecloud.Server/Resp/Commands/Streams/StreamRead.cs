@@ -26,7 +26,8 @@ internal sealed class StreamRead(StreamReadOptions options)
             -7,
             CommandFlags.Write,
             "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK]",
-            "Delivers up to 10,000 entries per stream to a consumer: new ones for `>`, or its pending ones after an ID."
+            "Delivers up to 10,000 entries per stream to a consumer: new ones for `>`, or its pending ones after an ID.",
+            " The CLAIM option is not supported. Use XAUTOCLAIM instead."
         ),
     ];
 
@@ -53,7 +54,14 @@ internal sealed class StreamRead(StreamReadOptions options)
         };
     }
 
-    private static CommandSpec Define(string name, int arity, CommandFlags flags, string syntax, string summary) =>
+    private static CommandSpec Define(
+        string name,
+        int arity,
+        CommandFlags flags,
+        string syntax,
+        string summary,
+        string differences = ""
+    ) =>
         new(name, arity, flags | CommandFlags.Blocking)
         {
             Group = "", // CommandTable assigns the group.
@@ -63,7 +71,8 @@ internal sealed class StreamRead(StreamReadOptions options)
             Summary = summary,
             Atomicity = CommandSpec.AtomicOverAllKeys,
             Differences =
-                "Each stream has an equal share of 16 MiB per call, and further entries remain for the next call. See [Blocking commands](redis-protocol.md#blocking-commands).",
+                "Each stream has an equal share of 16 MiB per call, and further entries remain for the next call. See [Blocking commands](redis-protocol.md#blocking-commands)."
+                + differences,
             Plan = call => new StreamRead(new(call)).Plan(call),
             RunsWhen = call => call.Session.Transaction is null && !call.IsInScript && new StreamReadOptions(call).MayBlock,
             Run = call => new BlockingStreamRead(call, new(call)).RunAsync(),

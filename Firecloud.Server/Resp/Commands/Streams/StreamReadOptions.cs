@@ -85,6 +85,10 @@ internal sealed class StreamReadOptions
             Group = arguments.ReadName();
             Consumer = arguments.ReadName();
         }
+        else if (arguments.TryRead("CLAIM", 1))
+        {
+            arguments.Fail($"{RespErrors.Syntax}. The CLAIM option is not supported. Use XAUTOCLAIM before XREADGROUP.");
+        }
         else
         {
             arguments.Require(arguments.TryRead("NOACK"), RespErrors.Syntax);

@@ -6,8 +6,10 @@ namespace Firecloud.Server.Resp.Commands.Streams;
 /// <summary>The trimming options of XADD and XTRIM.</summary>
 internal sealed class StreamTrim
 {
-    public const string Syntax = "MAXLEN | MINID [= | ~] threshold [LIMIT count]";
-    public const string Difference = "`~` removes multiples of 100 entries, or all entries, up to LIMIT. LIMIT has no default.";
+    public const string Syntax = $"MAXLEN | MINID [= | ~] threshold [LIMIT count] {StreamArguments.PolicySyntax}";
+    public const string Difference =
+        "`~` removes multiples of 100 entries, or all entries, up to LIMIT. LIMIT has no default. "
+        + "ACKED stops after it has skipped 1,000 pending entries of one group.";
 
     // Trimming in steps lets the oldest leaf remain a page, so that most commits do not rewrite it.
     private const int ApproximateStep = 100;
@@ -16,12 +18,18 @@ internal sealed class StreamTrim
     private StreamId? _minId;
     private long? _limit;
     private bool _isApproximate;
+    private ReferencePolicy? _policy;
 
     private bool HasStrategy => _maxLength is not null || _minId is not null;
 
     /// <summary>Reads the next option, or returns false if it is not a trimming option.</summary>
     public bool TryReadOption(StreamArguments arguments)
     {
+        if (_policy is null && arguments.TryReadPolicy() is { } policy)
+        {
+            _policy = policy;
+            return true;
+        }
         if (arguments.TryRead("LIMIT", 1))
         {
             _limit = arguments.ReadAtLeast(0, StreamErrors.NegativeLimit);
@@ -49,12 +57,12 @@ internal sealed class StreamTrim
     /// <summary>Trims a stream, and returns the number of removed entries.</summary>
     public long Apply(StreamTree stream)
     {
-        var count = _minId is { } id ? stream.CountBefore(id) : Math.Max(0, stream.Length - (_maxLength ?? long.MaxValue));
+        var end = _minId is { } id ? stream.CountBefore(id) : stream.Length;
+        var count = _minId is not null ? end : Math.Max(0, stream.Length - (_maxLength ?? long.MaxValue));
         if (_isApproximate && count < stream.Length)
             count -= count % ApproximateStep;
         if (_limit > 0)
             count = Math.Min(count, _limit.Value);
-        stream.RemoveFirst(count);
-        return count;
+        return count == 0 ? 0 : new StreamRemoval(stream, _policy ?? ReferencePolicy.Keep).Trim(count, end);
     }
 }

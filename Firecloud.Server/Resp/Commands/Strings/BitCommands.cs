@@ -15,6 +15,8 @@ internal static class BitCommands
     private const string Group = "string";
     private const int MaxCombinedBytes = 64 << 20;
 
+    private static readonly string[] Operators = ["AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"];
+
     public static readonly CommandSpec[] All =
     [
         new("SETBIT", 4, CommandFlags.Write)
@@ -59,13 +61,16 @@ internal static class BitCommands
         },
         new("BITOP", -4, CommandFlags.Write)
         {
-            Syntax = "AND | OR | XOR | NOT destination key [key …]",
+            Syntax = "AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE destination key [key …]",
             Group = Group,
             Since = "2.6.0",
             Keys = new KeyPositions(2, -1, 1),
-            Summary = "Stores the bitwise combination of values and returns its length. Shorter values are padded with zeros.",
+            Summary =
+                "Stores the bitwise combination of values and returns its length. Shorter values are padded with zeros. "
+                + "DIFF keeps the bits that only the first value has, DIFF1 those that only the others have, "
+                + "ANDOR those that the first shares with any other, and ONE those that exactly one value has.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
-            Differences = "The padded values may total 64 MiB. The operators that Redis 8.2 has added are not supported.",
+            Differences = "The padded values may total 64 MiB. DIFF, DIFF1, ANDOR and ONE require Redis 8.2 or later.",
             IsExpensive = true,
             Plan = Combine,
         },
@@ -73,13 +78,12 @@ internal static class BitCommands
 
     private static ResponseWriter Combine(CommandCall call)
     {
-        var isAnd = call.Is(1, "AND");
-        var isXor = call.Is(1, "XOR");
-        var isNot = call.Is(1, "NOT");
-        if (!(isAnd || isXor || isNot || call.Is(1, "OR")))
+        if (Array.Find(Operators, candidate => call.Is(1, candidate)) is not { } name)
             return Fail($"{RespErrors.Syntax}. Use BITOP {call.Spec.Syntax}.");
-        if (isNot && call.Count > 4)
+        if (name == "NOT" && call.Count > 4)
             return Fail("ERR BITOP NOT must be called with a single source key.");
+        if (name is "DIFF" or "DIFF1" or "ANDOR" && call.Count == 4)
+            return Fail($"ERR BITOP {name} must be called with at least two source keys.");
         var gets = Array.ConvertAll(call.Arguments[3..], key => call.Submit(key, Operation.Get));
         string? error = null;
         var length = 0;
@@ -93,15 +97,9 @@ internal static class BitCommands
                     + $"but the limit is {MaxCombinedBytes} bytes. Combine fewer keys at a time.";
             if (error is not null)
                 return null;
-            var bits = gets.Select(get => new BitArray(get.Result.Value ?? []) { Length = 8 * length })
-                .Aggregate(
-                    (a, b) =>
-                        isAnd ? a.And(b)
-                        : isXor ? a.Xor(b)
-                        : a.Or(b)
-                );
+            var bits = gets.Select(get => new BitArray(get.Result.Value ?? []) { Length = 8 * length });
             var value = new byte[length];
-            (isNot ? bits.Not() : bits).CopyTo(value, 0);
+            Apply(name, bits.First(), bits.Skip(1)).CopyTo(value, 0);
             return length == 0 ? Operation.Delete() : Operation.Put(value);
         });
         return writer =>
@@ -111,6 +109,33 @@ internal static class BitCommands
             else
                 writer.Integer(length);
         };
+    }
+
+    // Combines the values in place.
+    private static BitArray Apply(string name, BitArray first, IEnumerable<BitArray> others) =>
+        name switch
+        {
+            "AND" => others.Aggregate(first, (a, b) => a.And(b)),
+            "OR" => others.Aggregate(first, (a, b) => a.Or(b)),
+            "XOR" => others.Aggregate(first, (a, b) => a.Xor(b)),
+            "NOT" => first.Not(),
+            "DIFF" => first.And(Unite(others).Not()),
+            "DIFF1" => first.Not().And(Unite(others)),
+            "ANDOR" => first.And(Unite(others)),
+            _ => KeepUniqueBits(first, others),
+        };
+
+    private static BitArray Unite(IEnumerable<BitArray> values) => values.Aggregate((a, b) => a.Or(b));
+
+    private static BitArray KeepUniqueBits(BitArray first, IEnumerable<BitArray> others)
+    {
+        var repeated = new BitArray(first.Length);
+        foreach (var other in others)
+        {
+            repeated.Or(new BitArray(first).And(other));
+            first.Or(other);
+        }
+        return first.Xor(repeated);
     }
 
     private static ResponseWriter SetBit(CommandCall call)

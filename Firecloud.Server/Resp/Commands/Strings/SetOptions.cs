@@ -5,9 +5,12 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands.Strings;
 
-/// <summary>The parsed options of a Redis SET command, which follow the key and the value.</summary>
+/// <summary>The parsed options of a Redis SET or MSETEX command, which follow the keys and the values.</summary>
 internal sealed class SetOptions
 {
+    public static readonly SetOptions None = new();
+    public static readonly SetOptions IfAbsent = new() { Condition = UpdateCondition.Absent };
+
     private ExpiryFormat? _format;
     private int _timeIndex; // The index of the expiration argument.
     private bool _keepsExpiry;
@@ -27,15 +30,16 @@ internal sealed class SetOptions
     /// <summary>True if the GET option was given, so that the command returns the previous value.</summary>
     public bool ReturnsPreviousValue { get; private set; }
 
-    /// <summary>Parses the options of a SET command.</summary>
-    /// <param name="call">The SET command to parse.</param>
+    /// <summary>Parses the options of a command.</summary>
+    /// <param name="call">The command to parse.</param>
+    /// <param name="start">The index of the first option.</param>
     /// <param name="error">Receives the error for the client if the options are invalid.</param>
     /// <returns>The parsed options, or null if they are invalid.</returns>
-    public static SetOptions? TryParse(CommandCall call, out string error)
+    public static SetOptions? TryParse(CommandCall call, int start, out string error)
     {
         var options = new SetOptions();
         error = RespErrors.Syntax;
-        for (var i = 3; i < call.Count; i++)
+        for (var i = start; i < call.Count; i++)
         {
             if (!options.TryParseOption(call, ref i, ref error))
                 return null;
@@ -59,14 +63,17 @@ internal sealed class SetOptions
     /// value follows from the command's condition. For example, a successful SET NX implies that there was no value.
     /// </summary>
     /// <param name="value">The value to set.</param>
-    public Operation ToOperation(byte[] value)
+    public Operation ToOperation(byte[] value) => ToOperation(value, Condition);
+
+    /// <summary>Creates the operation with another condition than that of the options.</summary>
+    public Operation ToOperation(byte[] value, UpdateCondition condition)
     {
-        var isPut = Condition == UpdateCondition.None && !_keepsExpiry && !ReturnsPreviousValue;
-        var operation = isPut ? Operation.Put(value) : ToUpdate(value);
+        var isPut = condition == UpdateCondition.None && !_keepsExpiry && !ReturnsPreviousValue;
+        var operation = isPut ? Operation.Put(value) : ToUpdate(value, condition);
         return _expiry is { } expiry ? expiry.ApplyTo(operation) : operation;
     }
 
-    private Operation ToUpdate(byte[] value)
+    private Operation ToUpdate(byte[] value, UpdateCondition condition)
     {
         var rule =
             _keepsExpiry ? ExpiryRule.Keep
@@ -75,7 +82,7 @@ internal sealed class SetOptions
         return Operation.FromUpdate(
             new Update
             {
-                If = Condition,
+                If = condition,
                 Change = UpdateChange.Set,
                 Expiry = rule,
                 RequiresString = ReturnsPreviousValue || Expected is not null,

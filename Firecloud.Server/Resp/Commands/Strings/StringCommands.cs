@@ -109,17 +109,6 @@ internal static class StringCommands
             Summary = "Sets the value only if the key does not exist. Returns 1 if the value was set, and 0 otherwise.",
             Plan = call => RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(null, call[2]))),
         },
-        new("MSETNX", -3, Write)
-        {
-            Syntax = "key value [key value …]",
-            Group = Group,
-            Since = "1.0.1",
-            Keys = KeyPositions.Pairs,
-            Summary = "Sets the values only if none of the keys exists. Returns 1 if the values were set, and 0 otherwise.",
-            Atomicity = CommandSpec.AtomicOverAllKeys,
-            IgnoresValues = true,
-            Plan = MSetNx,
-        },
         new("DIGEST", 2, Read | Fast)
         {
             Syntax = "key",
@@ -141,17 +130,6 @@ internal static class StringCommands
             Atomicity = CommandSpec.AtomicOverAllKeys,
             Plan = MGet,
         },
-        new("MSET", -3, Write)
-        {
-            Syntax = "key value [key value …]",
-            Group = Group,
-            Since = "1.0.1",
-            Keys = KeyPositions.Pairs,
-            Summary = "Sets the values of several keys.",
-            Atomicity = CommandSpec.AtomicOverAllKeys,
-            IgnoresValues = true,
-            Plan = MSet,
-        },
     ];
 
     /// <summary>Creates a response that contains the result of a read operation.</summary>
@@ -165,25 +143,6 @@ internal static class StringCommands
             else
                 writer.Null();
         });
-
-    private static ResponseWriter MSetNx(CommandCall call)
-    {
-        if (GetPairsError(call) is { } error)
-            return Fail(error);
-        if (call.Count == 3)
-            return RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(null, call[2])));
-        var gets = GetPairs(call).Select(pair => call.Submit(pair.Key, Operation.Get)).ToArray();
-        RespRequest? first = null;
-        foreach (var (key, value) in GetPairs(call))
-        {
-            var leader = first;
-            var put = call.SubmitDependent(key, () =>
-                leader?.Applied ?? Array.TrueForAll(gets, get => get.Result.Value is null) ? Operation.Put(value) : null
-            );
-            first ??= put;
-        }
-        return RespondWithApplied(first!);
-    }
 
     /// <summary>
     /// Creates a response that contains the value returned by an update. If the update's condition failed, the response contains
@@ -205,7 +164,7 @@ internal static class StringCommands
     {
         if (call.Count == 3)
             return Ok(call.Submit(call[1], Operation.Put(call[2])));
-        if (SetOptions.TryParse(call, out var error) is not { } options)
+        if (SetOptions.TryParse(call, 3, out var error) is not { } options)
             return Fail(error);
         var request = call.Submit(call[1], options.ToOperation(call[2]));
         if (options.ReturnsPreviousValue)
@@ -220,7 +179,7 @@ internal static class StringCommands
             ? Fail(argumentError)
             : Ok(call.Submit(call[1], time.ApplyTo(Operation.Put(call[3]))));
 
-    private static ResponseWriter Ok(RespRequest request) => RespondTo(request, (writer, _) => writer.Ok());
+    public static ResponseWriter Ok(RespRequest request) => RespondTo(request, (writer, _) => writer.Ok());
 
     private static ResponseWriter OkOrNull(RespRequest request) => RespondTo(request, (writer, request) =>
         {
@@ -268,29 +227,5 @@ internal static class StringCommands
             }
             writer.StreamArray(gets.Length, i => writer.Bulk(gets[i].Error is null ? gets[i].Result.Value : null));
         };
-    }
-
-    private static ResponseWriter MSet(CommandCall call)
-    {
-        if (GetPairsError(call) is { } error)
-            return Fail(error);
-        // The puts share one outcome, because they belong to one transaction.
-        var puts = GetPairs(call).Select(pair => call.Submit(pair.Key, Operation.Put(pair.Value))).ToArray();
-        return Ok(puts[^1]);
-    }
-
-    private static IEnumerable<(byte[] Key, byte[] Value)> GetPairs(CommandCall call) =>
-        Enumerable.Range(0, call.Count / 2).Select(i => (call[1 + (2 * i)], call[2 + (2 * i)]));
-
-    private static string? GetPairsError(CommandCall call)
-    {
-        if (call.Count % 2 == 0)
-            return RespErrors.WrongArity(call.Spec.LowerName);
-        foreach (var (key, value) in GetPairs(call))
-        {
-            if (call.Server.Node.Limits.Validate(key, value.Length) is { } violation)
-                return $"ERR {call.Spec.Name}: {violation}";
-        }
-        return null;
     }
 }
