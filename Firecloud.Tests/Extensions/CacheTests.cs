@@ -39,11 +39,21 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     public ValueTask DisposeAsync() => _services.DisposeAsync();
 
     [Fact]
-    public async Task Cache_read_fails_when_the_key_holds_a_hash()
+    public async Task Cache_treats_a_foreign_value_as_a_miss_that_a_conditional_write_replaces()
     {
-        await _client.HashSetAsync($"foreign:{_key}", "a", "1");
-        var cache = new FirecloudCache(_client, "foreign:", TimeProvider.System);
-        await Assert.ThrowsAsync<InvalidDataException>(() => cache.GetAsync(_key));
+        var cache = new FirecloudCache(_client, $"{_key}:", TimeProvider.System);
+        await _client.PutAsync($"{_key}:text", "text");
+        await _client.PutAsync($"{_key}:empty", "");
+        await _client.HashSetAsync($"{_key}:hash", "a", "1");
+        await _client.HashSetAsync($"{_key}:malformed", [new("absexp", "soon"), new("sldexp", "-1"), new("data", "1")]);
+
+        foreach (var key in (string[])["text", "empty", "hash", "malformed"])
+        {
+            var (value, version) = await cache.ReadAsync(key, default);
+            Assert.Null(value);
+            Assert.True(await cache.WriteAsync(key, new ReadOnlySequence<byte>([1]), new(), version, default));
+            Assert.Equal([1], await cache.GetAsync(key));
+        }
     }
 
     [Fact]

@@ -1,5 +1,6 @@
 // Tests the dependency injection integration: options, health checks, distributed locks and Data Protection key storage.
 using Firecloud.Client;
+using Firecloud.Extensions;
 using Firecloud.Tests.Client;
 using Medallion.Threading;
 using Microsoft.AspNetCore.DataProtection;
@@ -87,6 +88,17 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
         }
         using var next = provider.TryAcquireLock("report");
         Assert.NotNull(next);
+    }
+
+    [Fact]
+    public void DataProtection_starts_with_an_empty_key_ring_if_the_user_may_not_read_the_Redis_key_ring()
+    {
+        var denial = new FirecloudRefusedException(RefusalReason.PermissionDenied, "The key is outside the user's prefixes.");
+        var client = InterceptedClient.Wrap(fixture.Remote, (method, _, result) =>
+            method == nameof(IFirecloudClient.ElementsAsync) ? throw denial : result
+        );
+
+        Assert.Empty(new FirecloudXmlRepository(client, FirecloudXmlRepository.DefaultName).GetAllElements());
     }
 
     [Fact]

@@ -4,6 +4,8 @@
 // A stored value starts with a one-byte tag, and ends with the cached data. Tag 0 has no further header. Tag 1 marks an entry
 // with both a sliding and an absolute expiration, and is followed by the absolute expiration as 8 bytes (milliseconds since the
 // Unix epoch). Tag 2 is a removal marker, which has no data and is read as a cache miss.
+//
+// The cache also reads the entries of Microsoft's Redis cache. Any other value is a cache miss, which the next write replaces.
 using System.Buffers;
 using System.Buffers.Binary;
 using Firecloud.Client;
@@ -76,18 +78,7 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
                 absoluteExpiration,
                 "The absolute expiration must be in the future."
             );
-        // Ignore the sliding expiration if the absolute expiration comes first, because the sliding one could never take effect.
-        var sliding = absoluteExpiration - now <= options.SlidingExpiration ? null : options.SlidingExpiration;
-        var hasBothExpirations = sliding is not null && absoluteExpiration is not null;
-        var headerSize = 1;
-        var bytes = new byte[(hasBothExpirations ? TimestampSize : 0) + 1 + value.Length];
-        if (hasBothExpirations)
-        {
-            bytes[0] = AbsoluteExpirationTag;
-            BinaryPrimitives.WriteInt64LittleEndian(bytes.AsSpan(1), absoluteExpiration!.Value.ToUnixTimeMilliseconds());
-            headerSize += TimestampSize;
-        }
-        value.CopyTo(bytes.AsSpan(headerSize));
+        var (bytes, sliding) = Encode(value, absoluteExpiration, options.SlidingExpiration, now);
         var expires =
             sliding is { } slidingWindow ? Expiry.Sliding(slidingWindow)
             : options.AbsoluteExpirationRelativeToNow is { } relative ? Expiry.After(relative)
@@ -156,18 +147,12 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
     public async Task<(ReadOnlyMemory<byte>? Value, EntryVersion Version)> ReadAsync(string key, CancellationToken token)
     {
         var entry = await client.GetAndRenewAsync(GetKey(key), token).ConfigureAwait(false);
+        if (entry is { Type: EntryType.Hash })
+            entry = await ReadRedisEntryAsync(GetKey(key), entry, token).ConfigureAwait(false);
         if (entry is null && Previous is { } previous)
             entry = await CopyPreviousAsync(key, previous, token).ConfigureAwait(false);
-        if (entry is { Type: not EntryType.String })
-            throw new InvalidDataException($"{prefix}{key} does not hold a string, so it was not written by this cache.");
-        if (entry is null || entry.Value.Span is [RemovedTag])
+        if (entry is null || GetHeaderSize(entry) is not { } headerSize)
             return (null, entry?.Version ?? EntryVersion.None);
-        var headerSize = entry.Value.Span switch
-        {
-            [PlainTag, ..] => 1,
-            [AbsoluteExpirationTag, ..] when entry.Value.Length > TimestampSize => 1 + TimestampSize,
-            _ => throw new InvalidDataException($"{prefix}{key} was not written by this cache."),
-        };
         if (headerSize == 1 || !IsExpired(entry.Value.Span[1..]))
             return (entry.Value[headerSize..], entry.Version);
         // The absolute expiration has passed, so delete the entry. Otherwise each read would renew its sliding expiration and
@@ -176,17 +161,75 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
         return (null, EntryVersion.None);
     }
 
+    // Returns a hash of Microsoft's Redis cache in the format of this cache, and any other hash unchanged. The cluster can renew
+    // only its own sliding expirations, so a sliding entry is also rewritten. If that fails, the next read retries it.
+    private async Task<Entry?> ReadRedisEntryAsync(string storedKey, Entry hash, CancellationToken token)
+    {
+        if (await RedisCacheEntry.ReadAsync(client, storedKey, hash, token).ConfigureAwait(false) is not { } redis)
+            return await client.GetAndRenewAsync(storedKey, token).ConfigureAwait(false); // It may just have been rewritten.
+        var (bytes, sliding) = Encode(new(redis.Data), redis.AbsoluteExpiration, redis.SlidingExpiration, time.GetUtcNow());
+        if (redis.SlidingExpiration is null)
+            return new Entry(bytes, hash.Version);
+        var expiry = sliding is { } window ? Expiry.Sliding(window) : Expiry.At(redis.AbsoluteExpiration!.Value);
+        var result = await client
+            .CompareAndSetAsync(storedKey, hash.Version, bytes, expiry, token)
+            .AsResult()
+            .ConfigureAwait(false);
+        return new Entry(
+            bytes,
+            result is Done<CompareAndSetResult> { Value.Swapped: true } done ? done.Value.Version : hash.Version
+        );
+    }
+
     // Copies an entry from the fallback prefix. The original is kept, so that the application can be rolled back. If the copy
     // fails, the next read retries it.
     private async Task<Entry?> CopyPreviousAsync(string key, (string Prefix, Expiry Expiry) previous, CancellationToken token)
     {
-        var entry = await client.GetAndRenewAsync(previous.Prefix + key, token).ConfigureAwait(false);
-        if (entry is not { Type: EntryType.String })
+        var previousKey = previous.Prefix + key;
+        var entry = await client.GetAndRenewAsync(previousKey, token).ConfigureAwait(false);
+        if (
+            entry is { Type: EntryType.Hash }
+            && await RedisCacheEntry.ReadAsync(client, previousKey, entry, token).ConfigureAwait(false) is { } redis
+        )
+            entry = new Entry((byte[])[PlainTag, .. redis.Data], entry.Version);
+        if (entry is null || GetHeaderSize(entry) is null)
             return null;
         var copy = client.CompareAndSetAsync(GetKey(key), EntryVersion.None, entry.Value, previous.Expiry, token);
         var result = await copy.AsResult().ConfigureAwait(false);
         return result is Done<CompareAndSetResult> { Value: { Swapped: false, Current: { } newer } } ? newer : entry;
     }
+
+    // Returns the value to store, and the sliding expiration if it can take effect before the absolute one.
+    private static (byte[] Bytes, TimeSpan? Sliding) Encode(
+        ReadOnlySequence<byte> data,
+        DateTimeOffset? absoluteExpiration,
+        TimeSpan? slidingExpiration,
+        DateTimeOffset now
+    )
+    {
+        var sliding = absoluteExpiration - now <= slidingExpiration ? null : slidingExpiration;
+        var hasBothExpirations = sliding is not null && absoluteExpiration is not null;
+        var headerSize = hasBothExpirations ? 1 + TimestampSize : 1;
+        var bytes = new byte[headerSize + data.Length];
+        if (hasBothExpirations)
+        {
+            bytes[0] = AbsoluteExpirationTag;
+            BinaryPrimitives.WriteInt64LittleEndian(bytes.AsSpan(1), absoluteExpiration!.Value.ToUnixTimeMilliseconds());
+        }
+        data.CopyTo(bytes.AsSpan(headerSize));
+        return (bytes, sliding);
+    }
+
+    // Returns null for a removal marker, and for a value that this cache has not written.
+    private static int? GetHeaderSize(Entry entry) =>
+        entry.Type != EntryType.String
+            ? null
+            : entry.Value.Span switch
+            {
+                [PlainTag, ..] => 1,
+                [AbsoluteExpirationTag, ..] when entry.Value.Length > TimestampSize => 1 + TimestampSize,
+                _ => null,
+            };
 
     private bool IsExpired(ReadOnlySpan<byte> absoluteExpiration) =>
         BinaryPrimitives.ReadInt64LittleEndian(absoluteExpiration) <= time.GetUtcNow().ToUnixTimeMilliseconds();

@@ -88,7 +88,8 @@ public static class FirecloudServices
     /// <summary>
     /// Registers an <see cref="IDistributedCache"/> that stores its entries in Firecloud. All instances of the application share
     /// the cache. A failed operation throws <see cref="FirecloudException"/>, and a cancelled operation throws
-    /// <see cref="OperationCanceledException"/>. For session state, call <see cref="AddFirecloudSessions"/>.
+    /// <see cref="OperationCanceledException"/>. For session state, call
+    /// <see cref="AddFirecloudSessions(IServiceCollection, string)"/>.
     /// </summary>
     /// <param name="services">The service collection, in which an <see cref="IFirecloudClient"/> must be registered.</param>
     /// <param name="prefix">The prefix that is added to every cache key.</param>
@@ -107,13 +108,27 @@ public static class FirecloudServices
     /// <param name="services">The service collection, in which an <see cref="IFirecloudClient"/> must be registered.</param>
     /// <param name="prefix">The prefix that is added to every session key. It must not match <c>storage.caches</c>.</param>
     /// <exception cref="ArgumentException">The prefix is null or empty.</exception>
-    public static IServiceCollection AddFirecloudSessions(this IServiceCollection services, string prefix = "session:")
+    public static IServiceCollection AddFirecloudSessions(this IServiceCollection services, string prefix = "session:") =>
+        services.AddFirecloudSessions(prefix, null);
+
+    /// <summary>
+    /// Stores ASP.NET Core sessions under their own key prefix, and continues the sessions that Microsoft's Redis cache or
+    /// <see cref="AddFirecloudCache"/> has stored under another prefix. The application must also call <c>AddSession</c>.
+    /// </summary>
+    /// <param name="services">The service collection, in which an <see cref="IFirecloudClient"/> must be registered.</param>
+    /// <param name="prefix">The prefix that is added to every session key. It must not match <c>storage.caches</c>.</param>
+    /// <param name="previousPrefix">
+    /// The prefix from which a session is copied on first use. Pass the <c>InstanceName</c> of the Redis cache, or an empty
+    /// string if it had none. Null selects the prefix of <see cref="AddFirecloudCache"/>.
+    /// </param>
+    /// <exception cref="ArgumentException"><paramref name="prefix"/> is null or empty.</exception>
+    public static IServiceCollection AddFirecloudSessions(this IServiceCollection services, string prefix, string? previousPrefix)
     {
         ArgumentException.ThrowIfNullOrEmpty(prefix);
         // The factory's return type is object, so that reflection over this class does not fail in a host without ASP.NET Core.
         Func<IServiceProvider, object> createStore = s =>
         {
-            var cachePrefix = (s.GetService<IDistributedCache>() as FirecloudCache)?.Prefix ?? "cache:";
+            var cachePrefix = previousPrefix ?? (s.GetService<IDistributedCache>() as FirecloudCache)?.Prefix ?? "cache:";
             var idleTimeout = s.GetRequiredService<IOptions<SessionOptions>>().Value.IdleTimeout;
             var cache = CreateCache(s, prefix, (cachePrefix, Expiry.Sliding(idleTimeout)));
             return new DistributedSessionStore(cache, s.GetRequiredService<ILoggerFactory>());
@@ -237,12 +252,16 @@ public static class FirecloudServices
     /// Stores the ASP.NET Core Data Protection key ring in Firecloud. Application instances that start concurrently agree on a
     /// single active key.
     /// </summary>
+    /// <remarks>
+    /// The key may hold a key ring of <c>PersistKeysToStackExchangeRedis</c>. Until the default key exists, the key ring is read
+    /// from that method's default key, "DataProtection-Keys".
+    /// </remarks>
     /// <param name="builder">The Data Protection builder to configure.</param>
     /// <param name="key">The Firecloud key that stores the key ring. Use a different key for each application.</param>
     /// <exception cref="ArgumentException">The key is null or empty.</exception>
     public static IDataProtectionBuilder PersistKeysToFirecloud(
         this IDataProtectionBuilder builder,
-        string key = "data-protection"
+        string key = FirecloudXmlRepository.DefaultName
     )
     {
         ArgumentNullException.ThrowIfNull(builder);

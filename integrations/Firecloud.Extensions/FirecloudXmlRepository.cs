@@ -5,6 +5,9 @@
 // temporarily be unable to decrypt the data of the others. A new key is therefore stored only if no other key has been added
 // since this instance last read the key ring. Data Protection reads the key ring again after creating a key, and uses the key
 // that it finds.
+//
+// Microsoft's Redis package stores the key ring as a list of XML elements. Such a list is read as it is, and the first change
+// copies its elements into the document.
 using System.Xml.Linq;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
@@ -14,6 +17,10 @@ namespace Firecloud.Extensions;
 
 internal sealed class FirecloudXmlRepository(IFirecloudClient client, string name) : IXmlRepository
 {
+    public const string DefaultName = "data-protection";
+
+    private const string RedisDefaultName = "DataProtection-Keys";
+
     private volatile HashSet<string>? _knownIds;
 
     public IReadOnlyCollection<XElement> GetAllElements() => BlockingCaller.Run(ReadAsync);
@@ -22,7 +29,7 @@ internal sealed class FirecloudXmlRepository(IFirecloudClient client, string nam
 
     private async Task<List<XElement>> ReadAsync()
     {
-        var elements = ParseElements(await client.GetAsync(name).ConfigureAwait(false));
+        var (elements, _) = await ReadRingAsync().ConfigureAwait(false);
         _knownIds = [.. elements.Select(GetId)];
         return elements;
     }
@@ -31,19 +38,49 @@ internal sealed class FirecloudXmlRepository(IFirecloudClient client, string nam
     {
         if (_knownIds is null)
             await ReadAsync().ConfigureAwait(false);
-        await client
-            .UpdateAsync(name, existing =>
-            {
-                var elements = ParseElements(existing);
-                var hasNewerKey = IsKey(element) && elements.Any(e => IsKey(e) && !_knownIds!.Contains(GetId(e)));
-                return hasNewerKey
-                    ? EntryChange.None
-                    : EntryChange.Set(new XElement("elements", elements, element).ToString(SaveOptions.DisableFormatting));
-            })
-            .ConfigureAwait(false);
+        while (true)
+        {
+            var (elements, version) = await ReadRingAsync().ConfigureAwait(false);
+            var hasNewerKey = IsKey(element) && elements.Any(e => IsKey(e) && !_knownIds!.Contains(GetId(e)));
+            if (hasNewerKey)
+                return;
+            var document = new XElement("elements", elements, element).ToString(SaveOptions.DisableFormatting);
+            if ((await client.CompareAndSetAsync(name, version, document).ConfigureAwait(false)).Swapped)
+                return;
+        }
     }
 
-    private static List<XElement> ParseElements(Entry? entry) => entry is null ? [] : [.. XElement.Parse(entry.Text).Elements()];
+    private async Task<(List<XElement> Elements, EntryVersion Version)> ReadRingAsync()
+    {
+        var entry = await client.GetAsync(name).ConfigureAwait(false);
+        if (entry is null)
+            return (name == DefaultName ? await ReadRedisDefaultAsync().ConfigureAwait(false) : [], EntryVersion.None);
+        if (entry.Type != EntryType.List)
+            return ([.. XElement.Parse(entry.Text).Elements()], entry.Version);
+        try
+        {
+            return (await ReadListAsync(name).ConfigureAwait(false), entry.Version);
+        }
+        catch (FirecloudRefusedException e) when (e.Reason == RefusalReason.WrongType)
+        {
+            return await ReadRingAsync().ConfigureAwait(false); // Another instance has replaced the list with a document.
+        }
+    }
+
+    private async Task<List<XElement>> ReadRedisDefaultAsync()
+    {
+        try
+        {
+            return await ReadListAsync(RedisDefaultName).ConfigureAwait(false);
+        }
+        catch (FirecloudRefusedException e) when (e.Reason is RefusalReason.PermissionDenied or RefusalReason.WrongType)
+        {
+            return []; // The key does not belong to this application.
+        }
+    }
+
+    private async Task<List<XElement>> ReadListAsync(string key) =>
+        await client.ElementsAsync(key).Select(element => XElement.Parse(element.Value.Text)).ToListAsync().ConfigureAwait(false);
 
     private static bool IsKey(XElement element) => element.Name.LocalName == "key";
 
