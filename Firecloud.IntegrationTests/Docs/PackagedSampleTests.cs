@@ -172,6 +172,23 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         Assert.Equal(await browser.GetStringAsync($"{url}/time"), await browser.GetStringAsync($"{url}/time"));
     }
 
+    [ConditionalFact(Needs.Redis)]
+    public async Task Moving_the_sample_from_Redis_keeps_a_login_a_session_a_cache_entry_and_a_job()
+    {
+        using var sample = new MoveFromRedisSample(await samples.BuildAsync("move-from-redis"));
+        await sample.MoveAsync();
+    }
+
+    [Fact]
+    public async Task Console_project_with_the_client_can_create_a_service_collection()
+    {
+        const string Source = "Console.Write(new Microsoft.Extensions.DependencyInjection.ServiceCollection().Count);";
+        var program = await BuildProgramAsync("services", "Firecloud.Client", Source, template: "console");
+
+        var run = await PackedSamples.RunAsync(samples.Folder, program);
+        Assert.True(run is { ExitCode: 0, Output: "0" }, $"{run}");
+    }
+
     [Fact]
     public async Task Hybrid_cache_passes_its_startup_check_and_removes_an_entry_by_tag()
     {
@@ -365,10 +382,10 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         Assert.True(result.ExitCode == 0, $"{result}\n{node.LogTail}");
     }
 
-    private async Task<string> BuildProgramAsync(string name, string package, string source)
+    private async Task<string> BuildProgramAsync(string name, string package, string source, string template = "web")
     {
         var directory = Directory.CreateDirectory(Path.Combine(samples.Folder, name)).FullName;
-        var project = await File.ReadAllTextAsync(Path.Combine(samples.Folder, "web", "web.csproj"));
+        var project = await File.ReadAllTextAsync(Path.Combine(samples.Folder, template, $"{template}.csproj"));
         project = project.Replace("Firecloud.Extensions", package, StringComparison.Ordinal);
         await File.WriteAllTextAsync(Path.Combine(directory, $"{name}.csproj"), project);
         await File.WriteAllTextAsync(Path.Combine(directory, "Program.cs"), source);

@@ -8,7 +8,7 @@ namespace Firecloud.IntegrationTests.Docs;
 
 internal static class RedisClientSettings
 {
-    public static async Task<ConnectionMultiplexer> ConnectAsync(ConfigurationOptions options, string passwordFile, string caFile)
+    public static void Secure(ConfigurationOptions options, string passwordFile, string caFile)
     {
         // Start of the code sample in redis-clients.md.
         options.User = "app";
@@ -25,9 +25,7 @@ internal static class RedisClientSettings
                 RevocationMode = X509RevocationMode.NoCheck, // This CA publishes no revocation list.
             },
         };
-        var connection = await ConnectionMultiplexer.ConnectAsync(options);
         // End of the code sample in redis-clients.md.
-        return connection;
     }
 
     public static ConfigurationOptions Create(string sentinels)
@@ -49,6 +47,23 @@ internal static class RedisClientSettings
         options.ReconnectRetryPolicy = new LinearRetry(500);
         // End of the code sample in redis-clients.md.
         return options;
+    }
+
+    public static async Task<ConnectionMultiplexer> ConnectAsync(ConfigurationOptions options)
+    {
+        // Start of the code sample in redis-clients.md.
+        for (var attempt = 1; ; attempt++)
+        {
+            try
+            {
+                return await ConnectionMultiplexer.ConnectAsync(options);
+            }
+            catch (Exception e) when (e is RedisException or TimeoutException && attempt < 20)
+            {
+                await Task.Delay(500);
+            }
+        }
+        // End of the code sample in redis-clients.md.
     }
 
     public static (RedisStorage Storage, IDisposable Server) StartHangfire(IConnectionMultiplexer connection, string prefix)

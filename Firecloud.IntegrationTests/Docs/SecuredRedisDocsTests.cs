@@ -1,7 +1,6 @@
 using Firecloud.Actors.Settings;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
-using Firecloud.TestSupport.Processes;
 using Hangfire;
 using Hangfire.Redis.StackExchange;
 using StackExchange.Redis;
@@ -9,12 +8,12 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Docs;
 
-/// <summary>Runs the Redis code samples with TLS and with the "app" user from docs/operations/deployment.md.</summary>
+/// <summary>Runs the Redis code samples with TLS and with a user that is restricted to a prefix.</summary>
 [Trait("Category", "Extended")]
 public sealed class SecuredRedisDocsTests
 {
     [Fact]
-    public async Task Hangfire_over_TLS_runs_a_job_only_with_the_documented_key_prefix()
+    public async Task Hangfire_over_TLS_runs_a_job_only_within_the_prefix_of_its_user()
     {
         using var pki = new TestPki();
         var (password, hash) = PasswordHash.Generate();
@@ -22,13 +21,13 @@ public sealed class SecuredRedisDocsTests
         await using var cluster = await InProcessCluster.StartWithRespAsync(users, pki.GetSettings(pki.IssueServer()), [1]);
         var options = ConfigurationOptions.Parse($"127.0.0.1:{cluster.RespPort()},connectTimeout=60000,syncTimeout=60000");
         var passwordFile = pki.Write("app-password", $"{password}\n");
-        await using var connection = await RedisClientSettings.ConnectAsync(options, passwordFile, pki.RootFile);
+        RedisClientSettings.Secure(options, passwordFile, pki.RootFile);
+        await using var connection = await RedisClientSettings.ConnectAsync(options);
 
         var denial = Assert.Throws<BackgroundJobClientException>(() => Enqueue(new RedisStorage(connection)));
         Assert.Contains("EXECABORT", denial.ToString(), StringComparison.Ordinal);
 
-        var sample = await File.ReadAllTextAsync(Path.Combine(Command.Root, "samples", "hangfire", "Program.cs"));
-        var (storage, server) = RedisClientSettings.StartHangfire(connection, sample.Split("Prefix = ")[1].Split('"')[1]);
+        var (storage, server) = RedisClientSettings.StartHangfire(connection, "app:{hangfire}:");
         using (server)
         {
             Enqueue(storage);

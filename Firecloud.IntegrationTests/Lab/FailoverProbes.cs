@@ -56,7 +56,7 @@ public sealed class FailoverProbes : IAsyncDisposable
         var options = RedisClientSettings.Create(string.Join(',', addresses));
         if (route != "sentinel")
             options.ServiceName = null;
-        var connection = await ConnectionMultiplexer.ConnectAsync(options);
+        var connection = await RedisClientSettings.ConnectAsync(options);
         _clients.Push(connection);
         Repeat($"StackExchange.Redis {route}", (path, startedMs) =>
         {

@@ -55,7 +55,7 @@ internal sealed class RedisOrFirecloud : IAsyncDisposable
     }
 
     /// <summary>
-    /// Returns the options of <see cref="GetOptions"/> plus the failover settings from docs/guides/hangfire.md.
+    /// Returns the options of <see cref="GetOptions"/> plus the reconnection settings from docs/guides/redis-clients.md.
     /// </summary>
     public static ConfigurationOptions GetFailoverOptions(int[] ports)
     {

@@ -29,7 +29,7 @@ internal static class HowTo
     public static async Task<string> CacheAsync(IServiceCollection services, Func<int, Task<string>> load)
     {
         // Start of the code sample in cache.md.
-        services.AddFirecloud("127.0.0.1:8808");
+        services.AddFirecloud();
         services.AddFirecloudHybridCache();
         // End of the code sample in cache.md.
         await using var provider = services.BuildServiceProvider();
@@ -152,7 +152,7 @@ internal static class HowTo
     public static WebApplication BuildWebApplication(WebApplicationBuilder builder)
     {
         // Start of the code sample in data-protection.md.
-        builder.Services.AddFirecloud(o => o.Nodes.Add("127.0.0.1:8808"));
+        builder.Services.AddFirecloud();
         builder.Services.AddDataProtection().SetApplicationName("shop").PersistKeysToFirecloud();
         // End of the code sample in data-protection.md.
         // Start of the code sample in sessions.md.

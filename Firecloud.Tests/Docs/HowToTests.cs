@@ -25,12 +25,13 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     {
         foreach (var path in Directory.GetFiles(Path.Combine(Command.Root, "docs", "guides"), "*.md"))
         {
-            // These guides quote excerpts from multi-file samples, so check only that each code block appears in the sample.
+            // These guides quote excerpts from samples, so check only that each code block appears in the sample.
             if (
                 Path.GetFileName(path) switch
                 {
                     "akka.md" => "shop",
                     "aspire.md" => "aspire",
+                    "hangfire.md" or "move-from-redis.md" => "move-from-redis",
                     _ => null,
                 } is
                 { } sample
@@ -41,16 +42,14 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
                     "*.cs",
                     SearchOption.AllDirectories
                 );
-                var source = string.Concat(files.Select(File.ReadAllText));
-                Assert.All(CodeSamples.ReadMarkdown(path), block => Assert.Contains(block, source, StringComparison.Ordinal));
+                var source = Unindent(string.Concat(files.Select(File.ReadAllText)));
+                Assert.All(CodeSamples.ReadMarkdown(path), block =>
+                    Assert.Contains(Unindent(block), source, StringComparison.Ordinal)
+                );
                 continue;
             }
-            // A guide that is named after a sample project must show that project's program.
-            var program = Path.Combine(Command.Root, "samples", Path.GetFileNameWithoutExtension(path), "Program.cs");
             var project = Path.GetFileName(path) == "redis-clients.md" ? "Firecloud.IntegrationTests" : "Firecloud.Tests";
-            var blocks = File.Exists(program)
-                ? [File.ReadAllText(program)]
-                : CodeSamples.ReadMarked(project, Path.GetFileName(path));
+            var blocks = CodeSamples.ReadMarked(project, Path.GetFileName(path));
             Assert.True(blocks.Count > 0, $"No source file in {project}/Docs has a code sample for {path}.");
             Assert.Equal(blocks, CodeSamples.ReadMarkdown(path));
         }
@@ -198,7 +197,9 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
         }
     }
 
-    // The documentation samples connect to a fixed local address. This method replaces it with the address of the test cluster.
+    private static string Unindent(string code) => string.Join('\n', code.Split('\n').Select(line => line.TrimStart()));
+
+    // The documentation samples take their address from the configuration. This method supplies that of the test cluster.
     private IServiceCollection UseTestCluster(IServiceCollection services) =>
         services.PostConfigure<FirecloudOptions>(o =>
         {

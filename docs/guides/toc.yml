@@ -4,6 +4,8 @@
   href: redis-clients.md
 - name: Setting up ASP.NET Core
   href: aspnet-core.md
+- name: Move an ASP.NET Core application from Redis
+  href: move-from-redis.md
 - name: Aspire
   href: aspire.md
 - name: Akka.NET clusters

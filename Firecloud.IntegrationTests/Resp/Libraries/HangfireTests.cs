@@ -72,33 +72,6 @@ public sealed class HangfireTests(SharedCluster shared, ITestOutputHelper output
         Assert.NotEmpty(monitor.JobDetails(_acknowledged.Values.First()).History);
     }
 
-    [Fact, Trait("Category", "Soak")]
-    public async Task Hangfire_sample_runs_a_job_and_serves_the_dashboard()
-    {
-        await shared.HealthyAsync();
-        using var directory = new WorkDirectory();
-        foreach (var file in Directory.GetFiles(Path.Combine(Command.Root, "samples", "hangfire")))
-            File.Copy(file, Path.Combine(directory.Path, Path.GetFileName(file)));
-        var binaries = directory.CreateSubdirectory("out");
-        var built = await DotnetSdk.RunAsync(Command.Program("dotnet", "build", directory.Path, "-o", binaries));
-        Assert.True(built.ExitCode == 0, $"{built}");
-        var url = $"http://127.0.0.1:{FreePorts.Tcp(1)[0]}";
-        var nodes = string.Join(',', shared.RespPorts.Select(port => $"127.0.0.1:{port}"));
-        await using var app = ServerProcess.Start(
-            Command.Dotnet(Path.Combine(binaries, "hangfire.dll"), "--urls", url, "--Nodes", nodes)
-        );
-        await UntilLoggedAsync("Application started");
-
-        using var browser = new HttpClient();
-        using var response = await browser.PostAsync($"{url}/hello/Ada", null);
-        await UntilLoggedAsync("Hello, Ada");
-        var page = await browser.GetStringAsync($"{url}/hangfire/jobs/details/{await response.Content.ReadAsStringAsync()}");
-        Assert.Contains("Hello, Ada", page, StringComparison.Ordinal);
-
-        Task UntilLoggedAsync(string text) =>
-            Polling.UntilAsync(() => app.Log.Contains(text, StringComparison.Ordinal), $"The sample did not log '{text}'.");
-    }
-
     // Hangfire looks for abandoned jobs once a minute, and waits another minute for a job whose fetch was interrupted. Neither
     // time is configurable, so the test runs Hangfire's check directly and backdates the "Checked" timestamp of each job.
     private void RequeueAbandonedJobs(RedisStorage storage, IDatabase database)

@@ -20,7 +20,7 @@ public sealed class RedisStateTests : IAsyncLifetime
 
     private readonly List<ServiceProvider> _providers = [];
     private InProcessCluster _cluster = null!;
-    private IConnectionMultiplexer _redis = null!;
+    private ConnectionMultiplexer _redis = null!;
     private FirecloudClient _client = null!;
 
     public async Task InitializeAsync()
@@ -142,7 +142,7 @@ public sealed class RedisStateTests : IAsyncLifetime
             s.AddStackExchangeRedisCache(o =>
             {
                 o.InstanceName = instanceName;
-                o.ConnectionMultiplexerFactory = () => Task.FromResult(_redis);
+                o.ConnectionMultiplexerFactory = () => Task.FromResult<IConnectionMultiplexer>(_redis);
             })
         );
 
