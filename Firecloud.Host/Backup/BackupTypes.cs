@@ -75,17 +75,18 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
                 Key = DatabaseKeys.ToKey(DatabaseKeys.GetNumber(Key), [.. prefix, .. DatabaseKeys.TrimPrefix(Key)]),
             };
 
-    /// <summary>Returns an operation that recreates the record unless its key has a value.</summary>
-    internal Operation ToPutIfAbsent()
+    /// <summary>Returns an operation that recreates the record if its key has the given version.</summary>
+    /// <param name="expected">The version, or <see cref="RecordVersion.None"/> if the key must be absent.</param>
+    internal Operation ToPutIf(RecordVersion expected)
     {
         var put = ToPut();
         var update = new Update
         {
-            If = UpdateCondition.Absent,
+            If = expected.IsNone ? UpdateCondition.Absent : UpdateCondition.VersionEquals,
             Change = UpdateChange.Set,
             Expiry = put.ExpiresAt == 0 ? ExpiryRule.None : ExpiryRule.At,
         };
-        return put with { Kind = OperationKind.Update, Update = update };
+        return put with { Kind = OperationKind.Update, Update = update, ExpectedVersion = expected };
     }
 }
 

@@ -112,6 +112,14 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
         }
     }
 
+    /// <summary>Reads the record of a key, which can be a B-tree root. Returns null if the key has no value.</summary>
+    public async Task<BackupRecord?> GetAsync(Key key)
+    {
+        var get = new Phase([(key, Operation.Get with { ReturnsExpiry = true })], AttemptTimeoutMs);
+        await SendAsync(get).ConfigureAwait(false);
+        return BackupRecord.From(key, get.Results[0]);
+    }
+
     // Reads one consistent version of a key. Returns its record, or null if the key was deleted. If the record is a B-tree root,
     // instead returns one of the collection's chunks and a buffer with the values of all of them.
     private async Task<(BackupRecord? State, Spool? Spool)> TakeSnapshotAsync(BackupRecord root)
@@ -181,13 +189,6 @@ internal sealed class ChunkReader(FirecloudClient client, CancellationToken stop
             var score = CollectionValue.EncodeScore(IndexKeys.GetScore(byScore.Key));
             return new(IndexKeys.ForName(byScore.Key[CollectionValue.ScoreBytes..]), score);
         }
-    }
-
-    private async Task<BackupRecord?> GetAsync(Key key)
-    {
-        var get = new Phase([(key, Operation.Get with { ReturnsExpiry = true })], AttemptTimeoutMs);
-        await SendAsync(get).ConfigureAwait(false);
-        return BackupRecord.From(key, get.Results[0]);
     }
 
     private static FirecloudRefusedException CreateError(BackupRecord root, bool isCorrupt) =>

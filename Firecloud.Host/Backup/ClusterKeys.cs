@@ -13,6 +13,8 @@ namespace Firecloud.Host.Backup;
 /// <param name="stop">A token that cancels the reads and writes.</param>
 internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, CancellationToken stop) : ITransferTarget
 {
+    private const int MaxGetsInFlight = 100;
+
     private readonly RestoreEpoch _epoch = new(client, savedAt: null);
     private readonly ConcurrentQueue<byte[]> _keptKeys = [];
     private readonly List<RecordLoader> _loaders = [];
@@ -38,16 +40,33 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
     public async IAsyncEnumerable<SourceRecord> ReadAsync()
     {
         ThrowIfKeysAreHidden(cluster);
-        var records = Prefixes
-            .Where(prefix => !Prefixes.Any(other => IsNested(prefix, other)))
-            .Select(prefix => KeyRange.Prefix(DatabaseKeys.ToName(prefix)) with { Database = DatabaseKeys.GetNumber(prefix) })
-            .ToAsyncEnumerable()
-            .SelectMany(range => FirecloudScans.ReadPagesAsync(client.Operations, range, null, withValues: true, isBulk: true))
-            .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
-        await foreach (var record in new ChunkReader(client, stop).ExpandAsync(records).ConfigureAwait(false))
+        await foreach (var record in new ChunkReader(client, stop).ExpandAsync(ScanAsync(withValues: true)).ConfigureAwait(false))
             yield return new SourceRecord(record);
         ThrowIfKeysAreHidden(await cluster.ThrowIfRecreatedAsync(client, "comparison", stop).ConfigureAwait(false));
     }
+
+    /// <summary>Reads the given keys, and omits those that do not exist.</summary>
+    public async IAsyncEnumerable<SourceRecord> ReadAsync(IReadOnlyList<Key> keys)
+    {
+        var reader = new ChunkReader(client, stop);
+        foreach (var batch in keys.Chunk(MaxGetsInFlight))
+        {
+            var records = await Task.WhenAll(batch.Select(reader.GetAsync)).ConfigureAwait(false);
+            await foreach (
+                var record in reader.ExpandAsync(records.OfType<BackupRecord>().ToAsyncEnumerable()).ConfigureAwait(false)
+            )
+                yield return new SourceRecord(record);
+        }
+    }
+
+    /// <summary>Enumerates one record for each key. That of a large collection holds only its B-tree root.</summary>
+    public IAsyncEnumerable<BackupRecord> ScanAsync(bool withValues) =>
+        Prefixes
+            .Where(prefix => !Prefixes.Any(other => IsNested(prefix, other)))
+            .Select(prefix => KeyRange.Prefix(DatabaseKeys.ToName(prefix)) with { Database = DatabaseKeys.GetNumber(prefix) })
+            .ToAsyncEnumerable()
+            .SelectMany(range => FirecloudScans.ReadPagesAsync(client.Operations, range, null, withValues, isBulk: true))
+            .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
 
     public string? GetDenial(byte[] key) =>
         cluster.MayAccess(key) ? null : "The key is outside the key prefixes of this client. Use the members' secret.";

@@ -36,6 +36,12 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     /// </summary>
     public Action<byte[]>? OnKept { get; init; }
 
+    /// <summary>Gets a function that returns the version that a key must have to be written or deleted, or null.</summary>
+    public Func<byte[], RecordVersion>? GetExpectedVersion { get; init; }
+
+    /// <summary>Gets a thread-safe callback for each key that has been written or deleted, with its new version.</summary>
+    public Action<byte[], RecordVersion>? OnApplied { get; init; }
+
     /// <summary>
     /// Gets a value indicating whether any write may have been applied. If so, the caller must report a later refusal as an
     /// unknown outcome, because a refusal would imply that nothing was written.
@@ -57,6 +63,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         {
             var registrations = _registrationsByShard.Values.OfType<BackupRegistration>();
             await Task.WhenAll(registrations.Select(each => each.DisposeAsync().AsTask())).ConfigureAwait(false);
+            _registrationsByShard.Clear();
         }
     }
 
@@ -65,8 +72,12 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     public async Task DeleteAsync(IEnumerable<byte[]> keys)
     {
         var delete = Operation.Delete() with { IsBulk = true };
-        await WriteAllAsync(keys.Select(key => (new Key(key), delete)).ToAsyncEnumerable(), step).ConfigureAwait(false);
+        await WriteAllAsync(keys.Select(key => (new Key(key), CreateDelete(key))).ToAsyncEnumerable(), step)
+            .ConfigureAwait(false);
         step.Complete();
+
+        Operation CreateDelete(byte[] key) =>
+            GetExpectedVersion is null ? delete : Operation.CompareAndSet(GetExpectedVersion(key), null);
     }
 
     private static string Quote(ReadOnlySpan<byte> key) =>
@@ -177,6 +188,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
                 OnKept?.Invoke(writes[i].Key.Bytes);
             else if (results[i].Kind != ResultKind.Refused)
                 MayHaveWritten = true;
+            if (results[i] is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
+                OnApplied?.Invoke(writes[i].Key.Bytes, results[i].Version);
         }
         return results;
     }
@@ -274,7 +287,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
                 : restore.CommitRegistered(put, registration.FirstEntry, AttemptTimeoutMs, priority);
             // The transaction is not cancellable, because a cancellation would leave its lock behind.
             await client.Transactions.RunAsync(phases, client.Operations.Flow, CancellationToken.None).ConfigureAwait(false);
-            return restore.Result!.Value with { Outcome = restore.Outcome };
+            return restore.Result!.Value with { Outcome = restore.Outcome, Version = restore.Version };
         }
     }
 
@@ -300,14 +313,17 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             );
     }
 
-    private Operation CreateWrite(BackupRecord record) => OnKept is null ? record.ToPut() : record.ToPutIfAbsent();
+    private Operation CreateWrite(BackupRecord record) =>
+        GetExpectedVersion is not null ? record.ToPutIf(GetExpectedVersion(record.Key))
+        : OnKept is not null ? record.ToPutIf(RecordVersion.None)
+        : record.ToPut();
 
     private Operation Mark(Operation put, BackupRecord record) =>
         put with
         {
-            IsBulk = true,
+            IsBulk = put.ExpectedVersion.IsNone, // The wire format cannot mark the update of a version.
             IsRestore = RestoresCell,
-            ExpectedVersion = RestoresCell ? record.Version : default,
+            ExpectedVersion = RestoresCell ? record.Version : put.ExpectedVersion,
         };
 
     // Wraps the commit of a B-tree root as a put, so that the bulk writer orders, throttles and retries it like any other write.

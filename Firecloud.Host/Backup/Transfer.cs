@@ -54,10 +54,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
 
         KeySummary? Summarize(SourceRecord each)
         {
-            error = (each.Record.Offset == 0 ? null : error)
-                ?? each.Error
-                ?? limits.ValidateStored(each.Record.Key, Chunks.GetLimitedBytes(each.Record))
-                ?? target.GetDenial(each.Record.Key);
+            error = (each.Record.Offset == 0 ? null : error) ?? each.GetError(limits, target);
             return builder.Add(each.Record);
         }
 

@@ -56,6 +56,10 @@ internal readonly record struct SourceRecord(BackupRecord Record, string? Error 
     /// </summary>
     public static SourceRecord Unsupported(byte[] key, string error) =>
         new(new BackupRecord(key, [], RecordVersion.None, 0) { ValueKind = ValueKind.Hash }, error);
+
+    /// <summary>Returns the reason why the record cannot be written to a target, or null.</summary>
+    public string? GetError(SizeLimits limits, ITransferTarget target) =>
+        Error ?? limits.ValidateStored(Record.Key, Chunks.GetLimitedBytes(Record)) ?? target.GetDenial(Record.Key);
 }
 
 /// <summary>The result of comparing one key.</summary>

@@ -40,28 +40,49 @@ internal sealed class RedisKeys : ITransferTarget
     public double Fraction =>
         (double)_keysRead / Math.Max(1, _databases.Sum(database => _session.KeyCounts.GetValueOrDefault(database.Number)));
 
+    public bool HasExactExpirations => _session.HasExpireTime;
+
+    private IEnumerable<RedisDatabase> UsedDatabases =>
+        _databases.Where(each => !_skipsEmptyDatabases || each.Number == 0 || _session.KeyCounts.ContainsKey(each.Number));
+
     public async IAsyncEnumerable<SourceRecord> ReadAsync()
     {
-        foreach (var database in _databases)
+        await foreach (var each in ReadAsync((reader, _) => reader.ScanAsync().SelectMany(reader.ReadAsync)))
         {
-            if (_skipsEmptyDatabases && database.Number != 0 && !_session.KeyCounts.ContainsKey(database.Number))
-                continue;
-            await CheckDatabaseAsync(database.Number);
-            await foreach (var each in new RedisReader(_session, database, _limits).ReadAsync())
-            {
-                _keysRead += each.Record.KeyCount;
-                var owner = GetDatabase(each.Record.Key).Number;
-                if (owner == database.Number)
-                    yield return each;
-                else if (!IsTarget)
-                    yield return each with
-                    {
-                        Error =
-                            $"This key of database {database.Number} has the prefix of database {owner}. Choose another prefix.",
-                    };
-            }
+            _keysRead += each.Record.KeyCount;
+            yield return each;
         }
         await _session.CheckServerAsync();
+    }
+
+    /// <summary>Reads the given keys, and omits those that do not exist.</summary>
+    public IAsyncEnumerable<SourceRecord> ReadAsync(IReadOnlyList<Key> keys) =>
+        ReadAsync(
+            (reader, prefix) =>
+                reader.ReadAsync(keys.Where(key => key.Span.StartsWith(prefix)).Select(key => key.Bytes[prefix.Length..]))
+        );
+
+    /// <summary>Checks the server, and finds the databases that have received their first key.</summary>
+    /// <exception cref="Options.BadInputException">Such a database needs a prefix.</exception>
+    public async Task RefreshAsync()
+    {
+        await _session.CountKeysAsync();
+        foreach (var number in _skipsEmptyDatabases ? _session.KeyCounts.Keys : Enumerable.Empty<int>())
+            _ = RedisDatabase.WithSameNumber(number);
+    }
+
+    /// <summary>Returns the keys that the given names denote in any database.</summary>
+    public HashSet<Key> GetKeys(IEnumerable<Key> names) =>
+        [.. UsedDatabases.SelectMany(database => names.Select(name => database.ToKey(name.Bytes)))];
+
+    public async IAsyncEnumerable<Key> FindStreamsAsync()
+    {
+        foreach (var database in UsedDatabases)
+        {
+            var reader = await CreateReaderAsync(database);
+            await foreach (var name in reader.ScanAsync("TYPE", "stream").SelectMany(page => page))
+                yield return database.ToKey(name);
+        }
     }
 
     public Task RaiseEpochAsync(uint sourceEpoch) => Task.CompletedTask;
@@ -117,11 +138,39 @@ internal sealed class RedisKeys : ITransferTarget
         };
     }
 
+    // The function receives the reader and the prefix of each database.
+    private async IAsyncEnumerable<SourceRecord> ReadAsync(Func<RedisReader, byte[], IAsyncEnumerable<SourceRecord>> read)
+    {
+        foreach (var database in UsedDatabases)
+        {
+            await foreach (var each in read(await CreateReaderAsync(database), database.Prefix))
+            {
+                var owner = GetDatabase(each.Record.Key).Number;
+                if (owner == database.Number)
+                    yield return each;
+                else if (!IsTarget)
+                    yield return each with
+                    {
+                        Error =
+                            $"This key of database {database.Number} has the prefix of database {owner}. Choose another prefix.",
+                    };
+            }
+        }
+    }
+
+    private async Task<RedisReader> CreateReaderAsync(RedisDatabase database)
+    {
+        await CheckDatabaseAsync(database.Number);
+        return new RedisReader(_session, database, _limits);
+    }
+
     // StackExchange.Redis ignores the response to its implicit SELECT, and would use the wrong database if that command failed.
     private async Task CheckDatabaseAsync(int number)
     {
-        if (_checkedDatabases.Add(number))
-            await _session.SendAsync(number, "SELECT", number);
+        if (_checkedDatabases.Contains(number))
+            return;
+        await _session.SendAsync(number, "SELECT", number);
+        _checkedDatabases.Add(number);
     }
 
     // A key belongs to the database with the longest matching prefix, so that an export reverses the mapping of an import.

@@ -4,6 +4,7 @@ using System.Net.Security;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
+using Firecloud.Host.Backup;
 using Firecloud.Host.Options;
 using Firecloud.Protocol.Model;
 using StackExchange.Redis;
@@ -21,6 +22,9 @@ internal sealed record RedisDatabase(int Number, byte[] Prefix)
                 $"Firecloud has databases 0 to {DatabaseKeys.Count - 1}, so database {number} needs a prefix. "
                     + $"Select each database to copy, as in --database 0 --database {number}=db{number}:."
             );
+
+    /// <summary>Returns the key in Firecloud for a name in this database.</summary>
+    public Key ToKey(byte[] name) => KeyState.ToKey([.. Prefix, .. name]);
 }
 
 /// <summary>

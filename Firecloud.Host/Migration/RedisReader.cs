@@ -31,14 +31,25 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         ["stream"] = new(ValueKind.Stream, "XLEN", "XRANGE", "XRANGE", []),
     };
 
-    public async IAsyncEnumerable<SourceRecord> ReadAsync()
+    /// <summary>Enumerates the names of all keys in pages.</summary>
+    /// <param name="options">Further options of the SCAN command.</param>
+    public async IAsyncEnumerable<byte[][]> ScanAsync(params object[] options)
     {
         var cursor = "0";
         do
         {
-            var page = await SendAsync("SCAN", cursor, "COUNT", MaxPageElements);
+            var page = await SendAsync("SCAN", [cursor, "COUNT", MaxPageElements, .. options]);
             cursor = (string)page[0]!;
-            var keys = new Queue<KeyInfo>(await Task.WhenAll(((byte[][])page[1]!).Select(InspectAsync)));
+            yield return (byte[][])page[1]!;
+        } while (cursor != "0");
+    }
+
+    /// <summary>Reads the keys that have the given names, and omits those that do not exist.</summary>
+    public async IAsyncEnumerable<SourceRecord> ReadAsync(IEnumerable<byte[]> names)
+    {
+        foreach (var page in names.Chunk(2 * MaxPageElements)) // A page of SCAN can exceed the requested count.
+        {
+            var keys = new Queue<KeyInfo>(await Task.WhenAll(page.Select(InspectAsync)));
             while (keys.Count > 0)
             {
                 List<Task<IEnumerable<SourceRecord>>> reads = [];
@@ -47,7 +58,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
                 foreach (var record in (await Task.WhenAll(reads)).SelectMany(records => records))
                     yield return record;
             }
-        } while (cursor != "0");
+        }
     }
 
     private static bool IsHyperLogLog(byte[] value) =>

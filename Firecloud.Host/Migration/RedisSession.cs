@@ -28,7 +28,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     private string? _runId;
     private string? _evictedKeys;
 
-    /// <summary>Gets the key count of each non-empty database at the time the session connected.</summary>
+    /// <summary>Gets the key count of each database in which <see cref="CountKeysAsync"/> has ever found keys.</summary>
     public Dictionary<int, long> KeyCounts { get; } = [];
 
     public bool HasExpireTime { get; private set; }
@@ -45,6 +45,12 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     /// Returns true if an exception thrown by <see cref="SendAsync"/> guarantees that the command had no effect.
     /// </summary>
     public static bool IsRefusal(Exception e) => GetRemedy(e.InnerException) is not null;
+
+    /// <summary>Returns true if the server was unreachable or busy, so that a later attempt can succeed.</summary>
+    public static bool IsTransient(Exception e) =>
+        e.InnerException is RedisConnectionException or RedisTimeoutException or TrackingFailedException
+        || IsServerError(e, "BUSY ")
+        || IsServerError(e, "LOADING ");
 
     public async Task ConnectAsync()
     {
@@ -72,6 +78,14 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         // The library ignores a failed login if the default user needs no password, and would run the commands as that user.
         if (options is { User: [_, ..] user, Password: [_, ..] password })
             await SendAsync(0, "AUTH", user, password);
+        await CountKeysAsync();
+        HasExpireTime = await HasCommandAsync("PEXPIRETIME");
+        HasFieldExpiry = await HasCommandAsync("HPTTL");
+    }
+
+    /// <summary>Checks the server, and updates <see cref="KeyCounts"/>.</summary>
+    public async Task CountKeysAsync()
+    {
         await CheckServerAsync();
         // A Firecloud server lists its databases only if the section is named.
         foreach (var (name, value) in await ReadInfoAsync("keyspace"))
@@ -80,8 +94,28 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
             if (name is ['d', 'b', .. var digits] && int.TryParse(digits, out var number))
                 KeyCounts[number] = long.Parse(value.Split('=', ',')[1], CultureInfo.InvariantCulture);
         }
-        HasExpireTime = await HasCommandAsync("PEXPIRETIME");
-        HasFieldExpiry = await HasCommandAsync("HPTTL");
+    }
+
+    /// <summary>Opens a second connection, on which the server reports the keys that change.</summary>
+    public async Task<TrackingConnection> StartTrackingAsync()
+    {
+        var tracking = new TrackingConnection();
+        string? refusal;
+        try
+        {
+            refusal = await tracking.OpenAsync(options);
+        }
+        catch (IOException e)
+        {
+            tracking.Dispose();
+            throw new FirecloudRefusedException(Describe(e.Message), new TrackingFailedException(e));
+        }
+        if (refusal is null)
+            return tracking;
+        tracking.Dispose();
+        var error = Describe($"Following needs HELLO 3 and CLIENT TRACKING, but the server has refused: {refusal}");
+        var isBusy = refusal.StartsWith("BUSY ", StringComparison.Ordinal);
+        throw isBusy ? new FirecloudRefusedException(error, new TrackingFailedException(null)) : new(error);
     }
 
     /// <summary>Verifies that the server is a standalone primary and has not restarted, and returns its INFO fields.</summary>
@@ -130,14 +164,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         return ((long)now[0] * 1000) + ((long)now[1] / 1000);
     }
 
-    public void Dispose() => _connection?.Dispose();
-
-    private static string? GetRemedy(Exception? e) =>
-        e is RedisServerException
-            ? Array.Find(Refusals, refusal => e.Message.StartsWith(refusal.Error, StringComparison.Ordinal)).Remedy
-            : null;
-
-    private async Task<Dictionary<string, string>> ReadInfoAsync(params object[] sections)
+    public async Task<Dictionary<string, string>> ReadInfoAsync(params object[] sections)
     {
         Dictionary<string, string> info = [];
         foreach (var line in $"{await SendAsync(0, "INFO", sections)}".Split("\r\n"))
@@ -148,7 +175,14 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         return info;
     }
 
-    private FirecloudRefusedException CreateError(string message) => new(Describe(message));
+    public FirecloudRefusedException CreateError(string message) => new(Describe(message));
+
+    public void Dispose() => _connection?.Dispose();
+
+    private static string? GetRemedy(Exception? e) =>
+        e is RedisServerException
+            ? Array.Find(Refusals, refusal => e.Message.StartsWith(refusal.Error, StringComparison.Ordinal)).Remedy
+            : null;
 
     // Masks the password, because a server that does not recognize AUTH quotes the command's arguments in its error.
     private string Describe(string message) =>
@@ -169,4 +203,6 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
             return !IsServerError(e, "unknown command");
         }
     }
+
+    private sealed class TrackingFailedException(Exception? cause) : Exception("The tracking connection has failed.", cause);
 }

@@ -28,6 +28,9 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
     /// <summary>Gets the outcome of the possibly conditional put of the root. The outcome is valid only after a commit.</summary>
     public Outcome Outcome { get; private set; }
 
+    /// <summary>Gets the version of the root, which is valid only after a commit that has applied the put.</summary>
+    public RecordVersion Version => _transaction!.Keys[0].NewVersion;
+
     public (Key Key, Operation Operation) CreatePagePut(TreePage page) =>
         (PageKeys.Create(key, TreeId, page.Id), Operation.Put(page.Value));
 
@@ -68,8 +71,18 @@ internal sealed class TreeRestore(TransactionContext context, Key key)
             foreach (var preparation in prepare(transaction.Attempt!))
                 yield return preparation;
             var root = TreeRoot.Decode(put.ValueKind, put.Value!) with { Id = TreeId };
-            Outcome = target.Run(put with { Value = root.Encode() }, int.MaxValue).Outcome;
+            Outcome = PutRoot(target, put with { Value = root.Encode() });
         }
+    }
+
+    // The transaction's copy of a key has no version, so a condition on the version is evaluated here.
+    private static Outcome PutRoot(TransactionKey target, Operation put)
+    {
+        if (put.Update is not { If: UpdateCondition.VersionEquals } update)
+            return target.Run(put, int.MaxValue).Outcome;
+        return target.Read.Version == put.ExpectedVersion
+            ? target.Run(put with { Update = update with { If = UpdateCondition.None } }, int.MaxValue).Outcome
+            : Outcome.NotMatched;
     }
 
     // Checks that the restore is still in the list of running backups. The key is locked during the check, so a garbage collector

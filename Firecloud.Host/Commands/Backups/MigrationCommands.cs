@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.CommandLine.Parsing;
 using System.Text;
 using System.Text.RegularExpressions;
 using Firecloud.Client;
@@ -47,6 +48,16 @@ internal static partial class MigrationCommands
     private static readonly Option<bool> Delete = new("--delete-extra")
     {
         Description = "Delete the keys that only the target has, within the prefixes or databases.",
+    };
+    private static readonly Option<bool> Follow = new("--follow")
+    {
+        Description =
+            "Keep copying the changes of Redis until you type 'switch'. With --verify, tolerate the lag of a running follower.",
+    };
+    private static readonly Option<string?> SwitchFile = new("--switch-file")
+    {
+        Description = "With --follow, switch when this file is created, instead of reading standard input.",
+        HelpName = "FILE",
     };
     private static readonly Option<bool>[] Comparison = [DryRun, Verify, Skip, Overwrite, Delete];
 
@@ -101,7 +112,19 @@ internal static partial class MigrationCommands
             Description = "A file, - for standard input, or redis://[USER@]HOST[:PORT][/DATABASE]. Use rediss:// for TLS.",
         };
         var command = BackupCommands.CreateCommand("import", Description, source, IgnoreVersions);
-        AddOptions(command, source, [Etcd, AddPrefix, Prefix, .. Comparison], [.. Comparison, .. RedisOptions.All]);
+        AddOptions(
+            command,
+            source,
+            [Etcd, AddPrefix, Prefix, .. Comparison],
+            [.. Comparison, Follow, SwitchFile, .. RedisOptions.All]
+        );
+        command.Validators.Add(result =>
+        {
+            if (IsSpecified(result, Follow) && IsSpecified(result, DryRun))
+                result.AddError("A dry run cannot follow Redis. Omit --follow or --dry-run.");
+            if (IsSpecified(result, SwitchFile) && !IsSpecified(result, Follow))
+                result.AddError("--switch-file applies only to a follower. Add --follow.");
+        });
         command.SetAction(
             (parsed, stop) =>
                 parsed.GetValue(source) is { } url && RedisOptions.IsUrl(url)
@@ -128,11 +151,13 @@ internal static partial class MigrationCommands
             var isRedis = RedisOptions.IsUrl(text);
             foreach (var option in isRedis ? forFile.Except(forRedis) : forRedis.Except(forFile))
             {
-                if (result.GetResult(option) is { Implicit: false })
+                if (IsSpecified(result, option))
                     result.AddError($"{option.Name} applies only to {(isRedis ? "a file" : "Redis")}. Omit it.");
             }
         });
     }
+
+    private static bool IsSpecified(CommandResult result, Option option) => result.GetResult(option) is { Implicit: false };
 
     // Matches HOST:PORT, a StackExchange.Redis connection string such as HOST,password=x, and [USER]:PASSWORD@HOST.
     [GeneratedRegex(@"\A(?:[^/\\]+(?::[0-9]{4,5}(?:,|(?:/[0-9]+)?\z)|, *\w+=)|[^/\\:]*:[^/\\]*@)")]
@@ -149,7 +174,8 @@ internal static partial class MigrationCommands
 
     private static Task<int> CopyRedisAsync(ParseResult parsed, string url, bool isExport, CancellationToken stop)
     {
-        var transfer = new TransferCommand(ReadPolicy(parsed), IsJson(parsed), stop);
+        var policy = ReadPolicy(parsed) with { Follows = !isExport && parsed.GetValue(Follow) };
+        var transfer = new TransferCommand(policy, IsJson(parsed), stop);
         return BackupCommands.ConnectAndRunAsync(
             parsed,
             () => transfer.HasStartedWriting,
@@ -162,7 +188,12 @@ internal static partial class MigrationCommands
                 var redis = new RedisKeys(session, databases, cluster.Limits) { IsTarget = isExport };
                 // Redis keys have no versions, so importing them never raises the epoch.
                 var keys = new ClusterKeys(client, cluster, stop) { Prefixes = redis.Prefixes, IsSource = isExport };
-                return await transfer.RunAsync(isExport ? keys : redis, isExport ? redis : keys, cluster.Limits);
+                if (!policy.Follows)
+                    return await transfer.RunAsync(isExport ? keys : redis, isExport ? redis : keys, cluster.Limits);
+                var follow = new FollowCommand(redis, keys, cluster, policy, IsJson(parsed), stop);
+                return policy.Verifies
+                    ? await follow.VerifyAsync()
+                    : await follow.RunAsync(client, session, transfer, new SwitchRequest(parsed.GetValue(SwitchFile)));
             }
         );
     }

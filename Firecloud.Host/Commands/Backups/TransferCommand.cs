@@ -15,6 +15,9 @@ internal sealed record TransferPolicy(string StepName, bool IsDryRun, bool Skips
 
     public bool DeletesExtraKeys { get; init; }
 
+    /// <summary>Gets a value indicating whether a follower takes over all keys of the target afterwards.</summary>
+    public bool Follows { get; init; }
+
     /// <summary>Gets the status of the keys that a dry run counts but does not list.</summary>
     public KeyStatus Unlisted { get; init; } = KeyStatus.Missing;
 }
@@ -29,13 +32,21 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
     {
         using var transfer = new Transfer(from, to, stop);
         if (policy.Compares)
-            await ShowProgressAsync(progress => transfer.CompareAsync(limits, TimeProvider.System, progress));
+            await ShowProgressAsync(json, progress => transfer.CompareAsync(limits, TimeProvider.System, progress), stop);
         else if (canReadTwice)
-            await ShowProgressAsync(transfer.CheckAsync);
+            await ShowProgressAsync(json, transfer.CheckAsync, stop);
         return await ReportAndWriteAsync(transfer, to);
     }
 
-    private static string GetName(KeyStatus status) => status.ToString().ToLowerInvariant();
+    public static async Task ShowProgressAsync(bool json, Func<IProgress<BulkProgress>?, Task> run, CancellationToken stop) =>
+        await ProgressBar.RunAsync(json, async progress =>
+        {
+            // WaitAsync is needed because neither standard input nor StackExchange.Redis observes the cancellation token.
+            await Task.Run(() => run(progress), stop).WaitAsync(stop);
+            return true;
+        });
+
+    public static string GetName(KeyStatus status) => status.ToString().ToLowerInvariant();
 
     private async Task<Func<int>> ReportAndWriteAsync(Transfer transfer, ITransferTarget target)
     {
@@ -63,6 +74,13 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
             refusals.Add($"{Printer.FormatCount(different, "key")} would be replaced. To accept that, add --overwrite.");
         if (policy.DeletesExtraKeys && extra > 0 && toWrite + transfer.Count(KeyStatus.Equal) == 0)
             refusals.Add("The source has no keys to copy, so --delete-extra would delete all keys. Check the source.");
+        if (policy.Follows && extra > 0 && !policy.DeletesExtraKeys)
+            refusals.Add(
+                $"Following would delete {Printer.FormatCount(extra, "extra key")}. To accept that, add --delete-extra."
+            );
+        // The application may have deleted the missing keys since an earlier switch.
+        if (policy.Follows && different == 0 && toWrite > 0 && transfer.Count(KeyStatus.Equal) > 0 && !policy.Overwrites)
+            refusals.Add("The cluster has the keys of an earlier import. If the application still uses Redis, add --overwrite.");
         if (refusals.Count > 0)
             throw new FirecloudRefusedException($"No keys were written. {string.Join(' ', refusals)}");
 
@@ -74,7 +92,7 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
             return () => PrintChanges(transfer, kept, $"Would write {Printer.FormatCount(toWrite, "key")} and delete {deleted}");
         }
         HasStartedWriting = true;
-        await ShowProgressAsync(progress => transfer.WriteAsync(policy.StepName, policy.DeletesExtraKeys, progress));
+        await ShowProgressAsync(json, progress => transfer.WriteAsync(policy.StepName, policy.DeletesExtraKeys, progress), stop);
         // A key that is in use, such as a queue, can be absent during the comparison and exist again a moment later.
         foreach (var key in target.KeptKeys)
             Printer.PrintFinding(json, GetName(KeyStatus.Different), key, "The key was created during the restore.");
@@ -104,12 +122,4 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
         var comparison = string.Join(", ", counts.Select(count => $"{count.Keys} {count.Name}"));
         return Printer.PrintResult(json, code, $"Compared the keys: {comparison}\n{text}", counts);
     }
-
-    private async Task ShowProgressAsync(Func<IProgress<BulkProgress>?, Task> run) =>
-        await ProgressBar.RunAsync(json, async progress =>
-        {
-            // WaitAsync is needed because neither standard input nor StackExchange.Redis observes the cancellation token.
-            await Task.Run(() => run(progress), stop).WaitAsync(stop);
-            return true;
-        });
 }

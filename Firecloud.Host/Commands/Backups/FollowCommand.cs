@@ -1,0 +1,169 @@
+using System.Diagnostics;
+using System.Globalization;
+using Firecloud.Client;
+using Firecloud.Client.Bulk;
+using Firecloud.Host.Backup;
+using Firecloud.Host.Migration;
+using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Host.Commands.Backups;
+
+/// <summary>Runs <c>import --follow</c>. Each method returns a function that prints the result.</summary>
+internal sealed class FollowCommand(
+    RedisKeys redis,
+    ClusterKeys keys,
+    ClusterView cluster,
+    TransferPolicy policy,
+    bool json,
+    CancellationToken stop
+)
+{
+    private const string RestartAdvice =
+        "The follower has stopped without a switch. If the application uses Firecloud already, do not import again. If it still "
+        + "uses Redis, run the command again with --overwrite --delete-extra.";
+
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(50);
+
+    // Text appears less often, because it interrupts the operator's typing.
+    private readonly TimeSpan _statusInterval = TimeSpan.FromSeconds(json ? 1 : 5);
+
+    /// <summary>Copies all keys, and then their changes until the switch. Nothing is written after it.</summary>
+    public async Task<Func<int>> RunAsync(
+        FirecloudClient client,
+        RedisSession session,
+        TransferCommand firstCopy,
+        SwitchRequest request
+    )
+    {
+        keys.ThrowIfReadOnly();
+        using var changes = new RedisChanges(session);
+        var mirror = new ClusterMirror(client, keys, stop);
+        var follower = new RedisFollower(redis, changes, mirror, each => each.GetError(cluster.Limits, keys), stop);
+        try
+        {
+            await follower.StartAsync(async () => (await firstCopy.RunAsync(redis, keys, cluster.Limits))());
+            await ShowProgressAsync(progress => mirror.LoadAsync(new ProgressStep("index", progress)));
+            await FollowAsync(client, follower, request);
+        }
+        catch (Exception e) when (firstCopy.HasStartedWriting && IsExpected(e))
+        {
+            var reason = e is OperationCanceledException ? "The command was canceled." : e.Message;
+            return () => Printer.PrintFailure("unknown", $"{reason} {RestartAdvice}", json, ExitCodes.Unknown);
+        }
+        const string Text = "Safe to switch: Firecloud has every write of Redis. Start the application with Firecloud.";
+        return () =>
+            Printer.PrintResult(json, ExitCodes.Success, Text, ("safeToSwitch", true), ("changes", follower.CopiedChanges));
+    }
+
+    /// <summary>Lists the differences that the lag of a running follower does not explain.</summary>
+    public async Task<Func<int>> VerifyAsync()
+    {
+        using var transfer = new Transfer(redis, keys, stop);
+        await ShowProgressAsync(progress => transfer.CompareAsync(cluster.Limits, TimeProvider.System, progress));
+        var findings = transfer.ReadFindings().ToList();
+        var different = findings
+            .Where(each => each.Status != KeyStatus.Unsupported)
+            .Select(each => new Key(each.Key))
+            .ToHashSet();
+        var suspected = different.Count;
+        await redis.RefreshAsync().WaitAsync(stop);
+        var changing = await LagFilter.RemoveLaggingAsync(different, redis, keys, stop);
+        foreach (var (status, key, reason) in findings)
+        {
+            if (status == KeyStatus.Unsupported || different.Contains(new Key(key)))
+                Printer.PrintFinding(json, TransferCommand.GetName(status), key, reason);
+        }
+        var equal = transfer.Count(KeyStatus.Equal) + suspected - different.Count - changing;
+        var total = different.Count + (policy.SkipsUnsupported ? 0 : transfer.Count(KeyStatus.Unsupported));
+        var text = $"Compared the keys: {equal} equal, {changing} changing\nFound {Printer.FormatCount(total, "difference")}";
+        var code = total == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
+        return () => Printer.PrintResult(json, code, text, ("equal", equal), ("changing", changing), ("differences", total));
+    }
+
+    private static bool IsExpected(Exception e) =>
+        e
+            is FirecloudException
+                or ForeignWriteException
+                or BadInputException
+                or OperationCanceledException
+                or UnauthorizedAccessException
+                or (IOException and not OutputFailedException);
+
+    private async Task FollowAsync(FirecloudClient client, RedisFollower follower, SwitchRequest request)
+    {
+        var sinceStatus = Stopwatch.StartNew();
+        await RunWithStatusAsync(follower.CatchUpAsync());
+        PrintStatus(follower, request);
+        while (true)
+        {
+            if (request.TryTake())
+            {
+                var attempt = TrySwitchAsync(client, follower);
+                await RunWithStatusAsync(attempt);
+                if (await attempt is not { } refusal)
+                    return;
+                var text = $"Not safe to switch: {refusal} The follower continues. To try again, {request.Instruction}.";
+                Printer.PrintResult(json, 0, text, ("status", "following"), ("safeToSwitch", false), ("message", text));
+            }
+            await Task.Delay(PollInterval, stop);
+            await RunWithStatusAsync(follower.CatchUpAsync());
+        }
+
+        async Task RunWithStatusAsync(Task work)
+        {
+            do
+            {
+                await work.WaitAsync(PollInterval).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                if (sinceStatus.Elapsed < _statusInterval)
+                    continue;
+                PrintStatus(follower, request);
+                sinceStatus.Restart();
+            } while (!work.IsCompleted);
+            await work;
+        }
+    }
+
+    // Returns the reason why the switch is not safe, or null.
+    private async Task<string?> TrySwitchAsync(FirecloudClient client, RedisFollower follower)
+    {
+        if (await follower.FinishAsync() is { } write)
+            return $"Redis is still being written, and {write}. Stop all of its writers.";
+        await cluster.ThrowIfRecreatedAsync(client, "copy", stop);
+        foreach (var (key, reason) in follower.Unsupported)
+            Printer.PrintFinding(json, TransferCommand.GetName(KeyStatus.Unsupported), key.Bytes, reason);
+        return follower.Unsupported.Count == 0 || policy.SkipsUnsupported
+            ? null
+            : $"{Printer.FormatCount(follower.Unsupported.Count, "key")} cannot be copied. Delete or change the listed keys in Redis.";
+    }
+
+    private void PrintStatus(RedisFollower follower, SwitchRequest request)
+    {
+        var state = follower.State;
+        var lagMs = (long)follower.Lag.TotalMilliseconds;
+        var unsupported = follower.Unsupported.Count;
+        var advice = state switch
+        {
+            FollowerState.Following => $"To switch, stop the application, and then {request.Instruction}.",
+            FollowerState.Comparing => "Changes may have been missed, so all keys are compared.",
+            FollowerState.Reconnecting => "Redis is unreachable.",
+            _ => "A database was flushed or swapped. That is copied after the next write on Redis, or at the switch.",
+        };
+        var counts = Printer.FormatCount(follower.CopiedChanges, "change") + " copied";
+        if (unsupported > 0)
+            counts += $", {Printer.FormatCount(unsupported, "unsupported key")}";
+        Printer.PrintResult(
+            json,
+            0,
+            string.Create(CultureInfo.InvariantCulture, $"{state}: lag {lagMs / 1000.0:F1} s, {counts}. {advice}"),
+            ("status", state.ToString().ToLowerInvariant()),
+            ("lagMs", lagMs),
+            ("changes", follower.CopiedChanges),
+            ("unsupported", unsupported)
+        );
+    }
+
+    private Task ShowProgressAsync(Func<IProgress<BulkProgress>?, Task> run) =>
+        TransferCommand.ShowProgressAsync(json, run, stop);
+}
