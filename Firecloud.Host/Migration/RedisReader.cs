@@ -50,9 +50,6 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         } while (cursor != "0");
     }
 
-    private static bool IsHyperLogLog(byte[] value) =>
-        value.AsSpan().StartsWith("HYLL"u8) && value is [_, _, _, _, 0 or 1, 0, 0, 0, ..];
-
     private static double ParseScore(ReadOnlySpan<byte> text) =>
         !text.EndsWith("inf"u8) ? double.Parse(text, CultureInfo.InvariantCulture)
         : text[0] == '-' ? double.NegativeInfinity
@@ -116,7 +113,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         )
             return Reject(key, error);
         return (byte[]?)await SendAsync("GET", key.Name) is { } value && await ReadExpiryAsync(key) is { } record
-            ? [new(record with { Value = value }, IsHyperLogLog(value) ? "HyperLogLogs are not supported." : null)]
+            ? [new(record with { Value = value })]
             : [];
     }
 

@@ -76,16 +76,7 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         Assert.Contains("would delete all keys", $"{emptySource[^1]["message"]}", StringComparison.Ordinal);
 
         var report = await RunAsync(3, ["import", .. source]);
-        string[] skipped =
-        [
-            "",
-            "\0firecloud\0x",
-            "long element",
-            "long value",
-            "one:a",
-            "one:" + new string('k', 1024),
-            "visitors",
-        ];
+        string[] skipped = ["", "\0firecloud\0x", "long element", "long value", "one:a", "one:" + new string('k', 1024)];
         Assert.Equal([.. skipped.Select(key => $"unsupported {key}"), "different k:4"], GetFindings(report));
         Assert.Matches("--skip-unsupported.*--overwrite", $"{report[^1]["message"]}");
         Assert.Null(await node.Client.GetAsync("k:5"));
@@ -104,6 +95,38 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         for (var i = 0; i < 24; i++)
             await node.Client.PutAsync($"large:{i}", new string('v', 1_000_000));
         Assert.Contains("evicted", $"{(await RunAsync(4, ["export", .. source]))[^1]["message"]}", StringComparison.Ordinal);
+    }
+
+    [ConditionalFact(Needs.Redis)]
+    public async Task Import_and_export_carry_HyperLogLogs_that_the_other_server_can_extend()
+    {
+        await using var server = await RealRedis.StartAsync();
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        await using var firecloud = await cluster.ConnectAsync();
+        _address = cluster.GetEndpoint(0);
+        var url = $"redis://127.0.0.1:{server.Port}";
+        await ExtendAsync(redis, "a");
+
+        await RunAsync(0, "import", url);
+        var expected = await ExtendAsync(redis, "b");
+        Assert.Equal(expected, await ExtendAsync(firecloud, "b"));
+        await redis.ExecuteAsync("FLUSHALL");
+        await RunAsync(0, "export", url);
+        Assert.Equal(await ExtendAsync(firecloud, "c"), await ExtendAsync(redis, "c"));
+
+        // The first value stays sparse, and the others become dense in the first, second or third call.
+        static async Task<List<string>> ExtendAsync(RespTestClient client, string prefix)
+        {
+            List<string> responses = [];
+            foreach (var count in (int[])[10, 5000, 1200, 700])
+            {
+                string[] add = ["PFADD", $"{count}", .. Enumerable.Range(0, count).Select(i => $"{prefix}{i}")];
+                responses.AddRange(await client.PipelineAsync(add, ["PFCOUNT", $"{count}"], ["GETRANGE", $"{count}", "0", "4"]));
+            }
+            Assert.DoesNotContain(responses, response => response.StartsWith('-'));
+            return responses;
+        }
     }
 
     [ConditionalFact(Needs.Redis)]

@@ -59,7 +59,7 @@ public sealed class CommandTableTests
             + "PUBLISH PUBSUB SUBSCRIBE PSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE FIRECLOUD.WATCH FIRECLOUD.UNWATCH FIRECLOUD.RANGE FIRECLOUD.DELPREFIX "
             + "MULTI EXEC DISCARD WATCH UNWATCH EVAL EVALSHA SCRIPT";
         Assert.All(supported.Split(' '), name => Assert.Contains(CommandTable.Supported, s => s.Name == name));
-        const string unsupported = "PFADD FCALL HEXPIRE CLUSTER XDELEX";
+        const string unsupported = "GEOADD FCALL HEXPIRE CLUSTER XDELEX";
         Assert.All(unsupported.Split(' '), name =>
             Assert.Equal(CommandSpec.UnsupportedGroup, CommandTable.Find(Encoding.ASCII.GetBytes(name))!.Group)
         );

@@ -19,6 +19,7 @@ internal static class CommandsMarkdown
         ("set", "Sets"),
         ("sorted-set", "Sorted sets"),
         ("stream", "Streams"),
+        ("hyperloglog", "HyperLogLogs"),
         ("generic", "Keys"),
         ("transactions", "Transactions"),
         ("scripting", "Scripts"),

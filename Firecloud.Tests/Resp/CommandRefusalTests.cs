@@ -8,8 +8,8 @@ namespace Firecloud.Tests.Resp;
 public sealed class CommandRefusalTests(ScriptServerFixture fixture)
 {
     [Theory]
-    [InlineData("pfadd secret", "PFADD", "ERR unknown command 'pfadd', with args beginning with: 'secret' Firecloud")]
-    [InlineData("MULTI;PFADD secret", "PFADD", "ERR unknown command 'PFADD', with args beginning with: ")]
+    [InlineData("geoadd secret", "GEOADD", "ERR unknown command 'geoadd', with args beginning with: 'secret' Firecloud")]
+    [InlineData("MULTI;GEOADD secret", "GEOADD", "ERR unknown command 'GEOADD', with args beginning with: ")]
     [InlineData("secret", "unknown", "ERR unknown command 'secret', with args beginning with: ")]
     [InlineData("CLIENT secret", "CLIENT unknown", "ERR unknown subcommand 'secret'. Try CLIENT HELP.")]
     [InlineData("MULTI;MEMORY stats", "MEMORY STATS", "ERR unknown subcommand 'stats'. Try MEMORY HELP.")]
@@ -37,13 +37,13 @@ public sealed class CommandRefusalTests(ScriptServerFixture fixture)
     {
         await using var client = await fixture.Cluster.ConnectAsync();
         var before = Count();
-        await client.PipelineAsync(["NOSUCH"], ["PFADD"], ["CLIENT", "PAUSE"], ["FLUSHALL"]);
+        await client.PipelineAsync(["NOSUCH"], ["GEOADD"], ["CLIENT", "PAUSE"], ["FLUSHALL"]);
         await client.PipelineAsync(["AUTH", "boss", Password], ["CLUSTER", "NODES"], ["SENTINEL", "MASTERS"]);
         Assert.Equal(before, Count());
     }
 
     [Theory]
-    [InlineData("redis.call('PFADD', KEYS[1], 'x')", "Unknown Redis command called from script: 'PFADD'")]
+    [InlineData("redis.call('GEOADD', KEYS[1], 'x')", "Unknown Redis command called from script: 'GEOADD'")]
     [InlineData("redis.pcall('json.set', KEYS[1], '$', 1)", "Unknown Redis command called from script: 'json.set'")]
     [InlineData("redis.pcall('OBJECT', 'NOSUCH')", "Unknown Redis command called from script: 'OBJECT'")]
     [InlineData("pcall(redis.call, 'SCAN', 0)", "This Redis command is not allowed from script. Call SCAN")]

@@ -62,6 +62,7 @@ internal sealed record CommandSample(string Text)
                 ValueKind.Set => ["SADD", key, .. members],
                 ValueKind.SortedSet => ["ZADD", key, .. numbered.SelectMany(m => new[] { m.Number, m.Member })],
                 ValueKind.Stream => ["XADD", key, "1", "f", members[0]],
+                _ when Specs.First().Group == "hyperloglog" => ["PFADD", key, .. members],
                 _ => ["SET", key, key == "@a" ? "10" : "2100"],
             };
             if (state != InitialState.Persistent)

@@ -28,6 +28,8 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("ZADD @ 1e999 m")]
     [InlineData("ZCOUNT @ x 1")]
     [InlineData("ZUNION 0 @")]
+    [InlineData("SET @ x;PFADD @ x")]
+    [InlineData("PFADD @ x;APPEND @ x;PFCOUNT @")]
     public async Task Standard_Redis_error_is_recognized_and_can_be_caught_by_a_script(string commands)
     {
         var (error, inScript) = await RunAsync(commands);
@@ -49,7 +51,7 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("SETRANGE @ 2000000 x")]
     [InlineData("SETBIT @ 4000000000 1")]
     [InlineData("MEMORY STATS")]
-    [InlineData("PFADD @ x")]
+    [InlineData("GEOADD @ x")]
     [InlineData("NOSUCH")]
     public async Task Firecloud_specific_error_is_recognized_and_aborts_a_script(string commands)
     {

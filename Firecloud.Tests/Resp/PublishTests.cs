@@ -107,7 +107,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
             subscriber = await ConnectAsync("app", 1, "SUBSCRIBE", "lua");
         // The first script runs three times because it uses an undeclared key. The second aborts on an unsupported command.
         const string Repeated = "redis.call('PUBLISH','lua',2)redis.call('INCR','lua')";
-        const string Stopped = "redis.call('PUBLISH','lua',0)redis.call('PFADD','lua',1)";
+        const string Stopped = "redis.call('PUBLISH','lua',0)redis.call('GEOADD','lua',1)";
         await RunAsync(client, $"PUBLISH lua 1;EVAL {Repeated} 0;EVAL {Stopped} 0;PUBLISH lua 3");
         foreach (var payload in new[] { "1", "2", "3" })
             Assert.Equal(Message("lua", payload), await subscriber.ReadAsync());

@@ -33,6 +33,7 @@ internal static class CommandTable
         .. SubstringCommands.All,
         .. BitCommands.All,
         .. BitFieldCommands.All,
+        .. HyperLogLogCommands.All,
         .. SortCommands.All,
         .. InGroup("hash", HashCommands.All),
         .. InGroup("list", ListCommands.All, PopCommands.ForLists, BlockingCommands.ForLists),

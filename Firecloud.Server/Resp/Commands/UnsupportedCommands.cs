@@ -34,12 +34,9 @@ internal static class UnsupportedCommands
         ("Other string commands", "Use SET with an expiration for each key, inside MULTI and EXEC.", ["MSETEX"]),
         ("Other stream commands", "Use XACK and XDEL, inside MULTI and EXEC.", ["XDELEX", "XACKDEL"]),
         (
-            "HyperLogLog and geospatial indexes",
+            "Geospatial indexes",
             "Firecloud treats these values as opaque bytes. Read the value, modify it in the client, and write it back with FIRECLOUD.CAS.",
             [
-                "PFADD",
-                "PFCOUNT",
-                "PFMERGE",
                 "GEOADD",
                 "GEOPOS",
                 "GEODIST",

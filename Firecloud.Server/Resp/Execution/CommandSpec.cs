@@ -125,8 +125,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public required string Summary { get; init; }
 
     /// <summary>
-    /// The command group. This is a Redis group (connection, server, string, hash, list, set, sorted-set, stream, generic,
-    /// transactions, scripting or pubsub), or "firecloud" for Firecloud's extensions.
+    /// The command group. This is a Redis group (connection, server, string, hash, list, set, sorted-set, stream, hyperloglog,
+    /// generic, transactions, scripting or pubsub), or "firecloud" for Firecloud's extensions.
     /// </summary>
     public required string Group
     {
@@ -136,7 +136,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
             field = value;
             RequiredKind = value switch
             {
-                "string" => ValueKind.String,
+                "string" or "hyperloglog" => ValueKind.String,
                 "hash" => ValueKind.Hash,
                 "list" => ValueKind.List,
                 "set" => ValueKind.Set,

@@ -16,6 +16,8 @@ internal static partial class RedisErrorTexts
         RespErrors.NotAFloat,
         RespErrors.Overflow,
         RespErrors.WrongType,
+        RespErrors.NotAHyperLogLog,
+        RespErrors.CorruptHyperLogLog,
         RespErrors.DatabaseOutOfRange,
         RespErrors.ZeroRank,
         RespFloats.InfiniteResult,

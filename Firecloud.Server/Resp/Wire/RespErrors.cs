@@ -43,6 +43,12 @@ internal static class RespErrors
 
     public const string WrongType = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
+    /// <summary>The error for a HyperLogLog command on a string that has no valid header.</summary>
+    public const string NotAHyperLogLog = "WRONGTYPE Key is not a valid HyperLogLog string value.";
+
+    /// <summary>The error for a HyperLogLog whose registers cannot be decoded.</summary>
+    public const string CorruptHyperLogLog = "INVALIDOBJ Corrupted HLL object detected";
+
     public const string NotAFloat = "ERR value is not a valid float";
 
     public const string ZeroRank =
