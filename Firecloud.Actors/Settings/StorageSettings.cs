@@ -23,6 +23,8 @@ internal sealed class StorageSettings
     private const long MemoryBytesPerCompaction = 512 * MiB;
     private const int MaxParallelCompactions = 4;
 
+    private const string AllKeysSuffix = "/all-keys";
+
     // A spare node has no member index, so {node} in storage.data-dir expands to its address.
     internal StorageSettings(ConfigReader reader, Configuration configuration, int self, bool isSpare)
     {
@@ -132,22 +134,33 @@ internal sealed class StorageSettings
 
     private static CacheKeys ReadCaches(ConfigReader reader)
     {
+        var entries = reader
+            .ReadStrings("storage.caches")
+            .ToLookup(entry => entry.EndsWith(AllKeysSuffix, StringComparison.Ordinal));
+        var allKeys = entries.Contains(true) ? ParseCaches(reader, entries[true], AllKeysSuffix, allKeys: null) : null;
+        return ParseCaches(reader, entries[false], suffix: "", allKeys);
+    }
+
+    private static CacheKeys ParseCaches(ConfigReader reader, IEnumerable<string> entries, string suffix, CacheKeys? allKeys)
+    {
         List<byte[]> prefixes = [];
         List<int> databases = [];
-        foreach (var entry in reader.ReadStrings("storage.caches"))
+        foreach (var entry in entries)
         {
-            if (entry.Length > 1 && entry.IndexOf('*', StringComparison.Ordinal) == entry.Length - 1)
-                prefixes.Add(Encoding.UTF8.GetBytes(entry[..^1]));
-            else if (int.TryParse(entry, CultureInfo.InvariantCulture, out var database) && DatabaseKeys.Exists(database))
+            var name = entry[..^suffix.Length];
+            if (name.Length > 1 && name.IndexOf('*', StringComparison.Ordinal) == name.Length - 1)
+                prefixes.Add(Encoding.UTF8.GetBytes(name[..^1]));
+            else if (int.TryParse(name, CultureInfo.InvariantCulture, out var database) && DatabaseKeys.Exists(database))
                 databases.Add(database);
             else
                 throw reader.InvalidSetting(
                     "storage.caches",
                     $"\"{entry}\"",
-                    $"must be a prefix followed by one asterisk, such as \"cache:*\", or a database from 0 to {DatabaseKeys.Count - 1}."
+                    $"must be a prefix followed by one asterisk, such as \"cache:*\", or a database from 0 to {DatabaseKeys.Count - 1}. "
+                        + $"Only {AllKeysSuffix} may follow."
                 );
         }
-        return new CacheKeys([.. prefixes], [.. databases]);
+        return new CacheKeys([.. prefixes], [.. databases]) { AllKeys = allKeys };
     }
 
     private static long ReadRate(ConfigReader reader, string key) =>

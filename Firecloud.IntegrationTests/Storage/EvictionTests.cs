@@ -21,6 +21,8 @@ public sealed class EvictionTests : IAsyncLifetime
         firecloud.advanced.storage.reserve = 24 MiB
         """;
 
+    private const string AllKeysSetting = """firecloud.storage.caches = ["cache:*", "rails:*/all-keys"]""";
+
     private static readonly string Page = new('v', ValueBytes);
 
     private readonly SmallDisks _disks = new();
@@ -70,6 +72,41 @@ public sealed class EvictionTests : IAsyncLifetime
         await Polling.UntilAsync(async () => (await health.CheckHealthAsync()).Status == HealthStatus.Degraded);
         await redis.ExecuteAsync(["DEL", .. Enumerable.Range(0, count).Select(i => $"cache:{i}")]);
         await Polling.UntilAsync(async () => (await health.CheckHealthAsync()).Status == HealthStatus.Healthy);
+    }
+
+    [Fact]
+    public Task Keys_without_an_expiration_are_evicted_from_memory_only_where_declared() => OverfillAllKeysAsync(onDisk: false);
+
+    [ConditionalFact(Needs.Mount)]
+    public Task Keys_without_an_expiration_are_evicted_from_disk_only_where_declared() => OverfillAllKeysAsync(onDisk: true);
+
+    [Fact]
+    public async Task Undeclared_keys_survive_the_evictions_during_a_rolling_restart_that_adds_a_cache()
+    {
+        _cluster = await InProcessCluster.StartAsync([1, 1, 1], Settings);
+        await using var client = await ConnectClientAsync();
+        await client.PutAsync("cache:permanent", "v");
+        await client.PutAsync("data", "v");
+        var count = 0;
+
+        foreach (var node in (int[])[0, 2, 1])
+        {
+            await _cluster.CrashAsync(node);
+            _cluster.StartNode(node, AllKeysSetting);
+            await _cluster.UntilAsync(node, status => status.Members.All(member => member.Voting));
+            var evictedBefore = CountEvictions();
+            while (CountEvictions() == evictedBefore)
+            {
+                await Polling.UntilAsync(() => TryCacheAsync(client, $"cache:{count}"));
+                await client.PutAsync($"rails:{count}", "v").AsResult();
+                count++;
+            }
+        }
+
+        Assert.NotNull(await client.GetAsync("cache:permanent"));
+        Assert.NotNull(await client.GetAsync("data"));
+
+        long CountEvictions() => _cluster.RunningNodes.Sum(node => _cluster.Node(node).Counters.EvictedKeys);
     }
 
     [Fact]
@@ -244,10 +281,7 @@ public sealed class EvictionTests : IAsyncLifetime
     private async Task OverfillAsync(bool onDisk)
     {
         _cluster = await InProcessCluster.StartAsync(settings: Settings, directory: onDisk ? _disks.Mount(4, 140) : null);
-        await using var client = await FirecloudClient.ConnectAsync(
-            [_cluster.GetEndpoint(1)],
-            new FirecloudClientOptions { OperationTimeout = TimeSpan.FromMinutes(1) }
-        );
+        await using var client = await ConnectClientAsync();
         await _cluster.UntilAsync(1, status => status.Store is not null);
         var entries = (int)(5 * _cluster.Node(1).Space.CapacityBytes / ValueBytes);
 
@@ -270,6 +304,36 @@ public sealed class EvictionTests : IAsyncLifetime
         var capacityBytes = _cluster.Node(1).Space.CapacityBytes - _cluster.Node(1).Space.CacheMarginBytes;
         Assert.InRange(cachedBytes, capacityBytes / 2, 2 * capacityBytes);
     }
+
+    private async Task OverfillAllKeysAsync(bool onDisk)
+    {
+        var directory = onDisk ? _disks.Mount(1, 140) : null;
+        _cluster = await InProcessCluster.StartAsync([1], $"{Settings}\n{AllKeysSetting}", directory: directory);
+        await using var client = await ConnectClientAsync(node: 0);
+        await client.PutAsync("cache:permanent", "v");
+        await client.PutAsync("data", "v");
+        await _cluster.StartRespServerAsync(0);
+        await using var redis = await _cluster.ConnectAsync();
+        await using var held = await client.LockAsync("rails:lock");
+        await _cluster.UntilAsync(0, status => status.Store is not null);
+        var entries = (int)(2 * _cluster.Node(0).Space.CapacityBytes / ValueBytes);
+
+        for (var i = 0; i < entries; i++)
+        {
+            var value = RandomNumberGenerator.GetBytes(ValueBytes);
+            await Polling.UntilAsync(async () => await client.PutAsync($"rails:{i}", value).AsResult() is Done<EntryVersion>);
+        }
+
+        Assert.Null(await client.GetAsync("rails:0"));
+        Assert.Equal(":3", await redis.ExecuteAsync("EXISTS", $"rails:{entries - 1}", "cache:permanent", "data"));
+        Assert.Null(await client.TryLockAsync("rails:lock"));
+    }
+
+    private Task<FirecloudClient> ConnectClientAsync(int node = 1) =>
+        FirecloudClient.ConnectAsync(
+            [_cluster.GetEndpoint(node)],
+            new FirecloudClientOptions { OperationTimeout = TimeSpan.FromMinutes(1) }
+        );
 
     private static async Task<bool> TryCacheAsync(FirecloudClient client, string key) =>
         await client.PutAsync(key, RandomNumberGenerator.GetBytes(ValueBytes), Expiry.After(TimeSpan.FromHours(1))).AsResult()

@@ -122,7 +122,8 @@ internal static class FailureResults
         var unreachable = route.Configuration.Votes.AllMembers - route.Reachable;
         var cause =
             votes >= requiredVotes
-                ? "The caches (firecloud.storage.caches) have used up their space. Only entries that expire are evicted. Retry later. "
+                ? "The caches (firecloud.storage.caches) have used up their space. "
+                    + "Only entries that expire are evicted, unless the cache has the suffix /all-keys. Retry later. "
                 : $"Storage is full: the members with free space have only {votes} of the {requiredVotes} required votes. "
                     + DescribeFullStorage(pending.Operation);
         var message =

@@ -75,11 +75,11 @@ internal sealed class CacheAdmission(CacheKeys caches)
     /// <summary>Returns the rejection status for a write that adds data, or null if the write is admitted.</summary>
     public ReplyStatus? Admit(Request request)
     {
-        if (!IsFull || !WritesCache(request.Key, request.Operation, request.DecodeCommit(), out var expires))
+        if (!IsFull || !WritesCache(request.Key, request.Operation, request.DecodeCommit(), out var isEvictable))
             return null;
         if (RefusesWrites)
             return ReplyStatus.DiskFull;
-        if (expires || _tagBytes >= TagAllowanceBytes)
+        if (isEvictable || _tagBytes >= TagAllowanceBytes)
             return ReplyStatus.Busy; // The gateway retries the request until its timeout.
         _tagBytes += request.Operation.SizeInBytes;
         return null;
@@ -90,13 +90,16 @@ internal sealed class CacheAdmission(CacheKeys caches)
         IsFull
         && WritesCache(key, operation, TransactionKeys.IsSlot(key.Span) ? CommitRecord.Decode(operation.Value) : null, out _);
 
-    private bool WritesCache(Key key, Operation operation, CommitRecord? commit, out bool expires)
+    private bool WritesCache(Key key, Operation operation, CommitRecord? commit, out bool isEvictable)
     {
-        expires = operation.ExpiresAt != 0;
         if (commit is null)
-            return caches.Contains(PageKeys.GetCollectionKey(key.Span));
+        {
+            var name = PageKeys.GetCollectionKey(key.Span);
+            isEvictable = operation.ExpiresAt != 0 || caches.NeedsNoExpiration(name);
+            return caches.Contains(name);
+        }
         var writes = commit.Writes.Where(write => write.Value is not null && caches.Contains(write.Key.Span)).ToList();
-        expires = writes.Exists(write => write.ExpiresAt != 0);
+        isEvictable = writes.Exists(write => write.ExpiresAt != 0 || caches.NeedsNoExpiration(write.Key.Span));
         return writes.Count > 0;
     }
 

@@ -1,4 +1,4 @@
-// Approximates LRU eviction with repeated passes over the expiration index. Each pass selects the entries that were last accessed
+// Approximates LRU eviction with repeated passes over an index of keys. Each pass selects the entries that were last accessed
 // at or before a cutoff time, and samples the access times of the remaining entries. The 20th percentile of that sample becomes
 // the next cutoff. The first pass has no cutoff, so it only samples.
 using Firecloud.Protocol.Model;
@@ -27,7 +27,9 @@ internal sealed class CacheScan(CacheKeys caches, RecencyTable recency, int shar
     private int _keysPerSample = 1;
     private long _retainedKeys;
     private long? _cutoffMs;
-    private (long At, Key Key)? _position;
+
+    // The last row that was read. Its order is an expiration time, or the number of a leaf among the leaves of all shards.
+    private (long Order, Key Key)? _position;
 
     /// <summary>Gets a value indicating whether the most recent batch completed a full pass over the store.</summary>
     public bool IsAtEnd { get; private set; }
@@ -54,12 +56,16 @@ internal sealed class CacheScan(CacheKeys caches, RecencyTable recency, int shar
         IsAtEnd = false;
         List<EvictionCandidate> batch = [];
         var valueBytes = 0L;
-        var page = store.GetDueKeys(long.MaxValue, KeysPerStep, _position);
+        var rows = 0;
+        var page = caches.AllKeys is null
+            ? store.GetDueKeys(long.MaxValue, KeysPerStep, _position)
+            : GetAllKeys(store, _position);
         foreach (var row in page)
         {
             if (wantedBytes <= 0 || valueBytes >= MaxValueBytesPerStep)
                 return batch;
             _position = row;
+            rows++;
             ReadKeys++;
             if (!caches.Contains(row.Key.Span))
                 continue;
@@ -68,8 +74,10 @@ internal sealed class CacheScan(CacheKeys caches, RecencyTable recency, int shar
             if (isRetained && _retainedKeys++ % _keysPerSample != 0)
                 continue;
             var record = store.Get(row.Key.Shard(shards), row.Key).Record;
-            var bytes = SpacePolicy.GetOverheadBytes(row.Key) + TreeRoot.GetDataBytes(record.ValueKind, record.Value);
             valueBytes += record.Value?.Length ?? 0;
+            if (!caches.IsEntry(row.Key, record))
+                continue;
+            var bytes = SpacePolicy.GetOverheadBytes(row.Key) + TreeRoot.GetDataBytes(record.ValueKind, record.Value);
             if (isRetained)
                 AddSample(lastUseMs, bytes);
             else if (CacheKeys.IsEvictable(row.Key, record))
@@ -78,9 +86,25 @@ internal sealed class CacheScan(CacheKeys caches, RecencyTable recency, int shar
                 wantedBytes -= bytes;
             }
         }
-        if (page.Count < KeysPerStep)
+        if (rows < KeysPerStep)
             CompletePass();
         return batch;
+    }
+
+    // Reads the next page from the index of the Merkle tree leaves. A range read of a cache's prefix would load every value.
+    private IEnumerable<(long At, Key Key)> GetAllKeys(IRecordStore store, (long Order, Key Key)? position)
+    {
+        var remaining = KeysPerStep;
+        var after = position?.Key;
+        for (var order = (int)(position?.Order ?? 0); order < shards * MerkleTree.LeafCount && remaining > 0; order++)
+        {
+            var (shard, leaf) = Math.DivRem(order, MerkleTree.LeafCount);
+            var keys = store.GetCount(shard, leaf) == 0 ? [] : store.GetKeys(shard, leaf, after, remaining);
+            foreach (var key in keys)
+                yield return (order, key);
+            remaining -= keys.Count;
+            after = null;
+        }
     }
 
     private void AddSample(long lastUseMs, long bytes)

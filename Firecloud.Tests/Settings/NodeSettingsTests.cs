@@ -175,6 +175,8 @@ public class NodeSettingsTests
         "Did you mean firecloud.security.secrets?"
     )]
     [InlineData("firecloud.storage.data-dir = \"\"", "firecloud.storage.data-dir = ", "Specify a directory")]
+    [InlineData("firecloud.storage.caches = [\"*/all-keys\"]", "firecloud.storage.caches = \"*/all-keys\"", "a prefix")]
+    [InlineData("firecloud.storage.caches = [\"a*/all\"]", "firecloud.storage.caches = \"a*/all\"", "Only /all-keys may follow")]
     [InlineData("firecloud.storage.block-cache = 1 KiB", "firecloud.storage.block-cache = 1024 B", "1048576 B to")]
     [InlineData(
         "firecloud.advanced.storage.reserve = 1 MiB",

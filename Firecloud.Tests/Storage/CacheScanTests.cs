@@ -11,7 +11,7 @@ public sealed class CacheScanTests : IDisposable
 {
     private readonly MemoryRecordStore _store = new(shards: 1, members: 1) { AllowsBallotAbovePromise = true };
     private readonly RecencyTable _recency;
-    private readonly CacheScan _scan;
+    private CacheScan _scan;
 
     public CacheScanTests()
     {
@@ -103,10 +103,57 @@ public sealed class CacheScanTests : IDisposable
         Assert.Equal(["cache:page"], [.. RunPass(), .. RunPass(), .. RunPass()]);
     }
 
-    private List<string> RunPass()
+    [Fact]
+    public void Key_without_an_expiration_is_selected_only_in_a_cache_that_needs_none()
+    {
+        UseAllKeys(new CacheKeys(["rails:"u8.ToArray()], [4]));
+        string[] entries = ["\0db\01\0rails:page", "\0db\04\0any", "cache:expiring", "rails:expiring", "rails:page"];
+        string[] others = ["cache:permanent", "rails", "session", "session:expiring", "\0db\03\0any", "\0db\05\0any"];
+        foreach (var key in entries.Concat(others))
+            Put(key, expiresAt: key.EndsWith("expiring", StringComparison.Ordinal) ? 1 : 0);
+        Assert.Empty(RunPass());
+
+        Assert.Equal(entries, RunPass().Order(StringComparer.Ordinal));
+    }
+
+    [Fact]
+    public void Database_that_needs_no_expiration_keeps_its_locks_its_invalidations_and_the_internal_keys()
+    {
+        UseAllKeys(new CacheKeys([], [0]));
+        Put(Encoding.UTF8.GetString(LockNames.ToKey("lock"u8)), expiresAt: 1);
+        Put("\0firecloud\0internal", expiresAt: 0);
+        Put("__MSFT_HCT__tag", expiresAt: 0);
+        Put("\0db\01\0other", expiresAt: 0);
+        Put("page", expiresAt: 0);
+        Assert.Empty(RunPass());
+
+        Assert.Equal(["page"], RunPass());
+    }
+
+    [Theory, InlineData(1), InlineData(long.MaxValue)]
+    public void Scan_of_all_keys_selects_each_entry_once_and_estimates_only_the_entries(long wantedBytes)
+    {
+        UseAllKeys(new CacheKeys(["rails:"u8.ToArray()], []));
+        var value = new byte[10_000];
+        string[] entries = [.. Enumerable.Range(1000, 1500).Select(i => $"rails:{i}")];
+        foreach (var key in entries)
+        {
+            Put(key, expiresAt: 0, value);
+            Put($"cache:{key}", expiresAt: 0, value);
+        }
+        Assert.Empty(RunPass());
+        Assert.InRange(_scan.RetainedBytes, 10_000_000, 20_000_000);
+
+        Assert.Equal(entries, RunPass(wantedBytes).Order(StringComparer.Ordinal));
+    }
+
+    private void UseAllKeys(CacheKeys allKeys) =>
+        _scan = new CacheScan(new CacheKeys(["cache:"u8.ToArray()], [3]) { AllKeys = allKeys }, _recency, shards: 1);
+
+    private List<string> RunPass(long wantedBytes = long.MaxValue)
     {
         List<string> keys = [];
-        do keys.AddRange(TakeBatch(long.MaxValue));
+        do keys.AddRange(TakeBatch(wantedBytes));
         while (!_scan.IsAtEnd);
         return keys;
     }

@@ -10,7 +10,10 @@ internal sealed class CacheKeys(byte[][] prefixes, int[] databases)
 
     public static CacheKeys None { get; } = new([], []);
 
-    public bool IsEmpty => prefixes.Length + databases.Length == 0;
+    /// <summary>Gets the caches whose keys are evicted even without an expiration, or null if there are none.</summary>
+    public CacheKeys? AllKeys { get; init; }
+
+    public bool IsEmpty => prefixes.Length + databases.Length == 0 && AllKeys is null;
 
     /// <summary>Returns true if a stored key belongs to a cache.</summary>
     public bool Contains(ReadOnlySpan<byte> key)
@@ -19,12 +22,19 @@ internal sealed class CacheKeys(byte[][] prefixes, int[] databases)
         var isNamed = databases.Contains(DatabaseKeys.GetNumber(key));
         foreach (var prefix in prefixes)
             isNamed |= name.StartsWith(prefix);
-        return isNamed && !ReservedKeys.Contains(key);
+        return (isNamed && !ReservedKeys.Contains(key)) || NeedsNoExpiration(key);
     }
 
-    /// <summary>Returns true if the record of a key that belongs to a cache may be evicted.</summary>
+    /// <summary>Returns true if a stored key belongs to a cache that evicts keys without an expiration.</summary>
+    public bool NeedsNoExpiration(ReadOnlySpan<byte> key) => AllKeys?.Contains(key) == true;
+
+    /// <summary>Returns true if a key that belongs to a cache has a value, and an expiration if its cache requires one.</summary>
+    public bool IsEntry(Key key, Record record) =>
+        record.Value is not null && (record.ExpiresAt != 0 || NeedsNoExpiration(key.Span));
+
+    /// <summary>Returns true if a record that passes <see cref="IsEntry"/> may be evicted.</summary>
     public static bool IsEvictable(Key key, Record record) =>
-        record is { EffectiveExpiresAt: not 0, Lock: null } && !IsRemovalMarker(record) && !IsTagRemoval(key, record);
+        record.Lock is null && !IsRemovalMarker(record) && !IsTagRemoval(key, record);
 
     // HybridCache stores a tag's removal time in such a key. Evicting the key would make the tag's entries valid again.
     private static bool IsTagRemoval(Key key, Record record) =>

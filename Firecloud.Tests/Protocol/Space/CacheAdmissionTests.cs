@@ -7,7 +7,7 @@ namespace Firecloud.Tests.Protocol.Space;
 
 public sealed class CacheAdmissionTests
 {
-    internal static readonly CacheKeys Caches = new(["cache:"u8.ToArray()], []);
+    internal static readonly CacheKeys Caches = new(["cache:"u8.ToArray()], []) { AllKeys = new(["rails:"u8.ToArray()], []) };
 
     private static readonly Votes Votes = new([2, 1, 1, 1]);
     private static readonly Request Page = Write("cache:page", expires: true);
@@ -58,6 +58,14 @@ public sealed class CacheAdmissionTests
         var admitted = Enumerable.Range(0, 10_000).Count(_ => _admission.Admit(Write("cache:tag", expires: false)) is null);
 
         Assert.InRange(admitted, 1000, 5000);
+    }
+
+    [Fact]
+    public void Write_without_an_expiration_waits_for_the_eviction_if_its_cache_needs_none()
+    {
+        ReportFull(freeBytes: 0, nowMs: 0);
+
+        Assert.Equal(ReplyStatus.Busy, _admission.Admit(Write("rails:page", expires: false)));
     }
 
     internal static Request Write(string key, bool expires) =>
