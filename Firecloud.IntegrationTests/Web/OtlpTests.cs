@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Net;
+using System.Net.Sockets;
 using System.Security.Cryptography;
 using System.Text.RegularExpressions;
 using Firecloud.TestSupport.Clusters;
@@ -63,6 +64,26 @@ public sealed partial class OtlpTests : IDisposable
         await WaitUntilAsync(() =>
             _received.Any(r => r.Path == "/v1/metrics" && r.Body.AsSpan().IndexOf("firecloud.votes.reachable"u8) >= 0)
         );
+    }
+
+    [Fact]
+    public async Task Node_stops_before_the_deadline_of_its_drain_if_the_collector_does_not_respond()
+    {
+        using var silent = new TcpListener(IPAddress.Loopback, 0);
+        silent.Start();
+        var info = Command.Host("0", $"127.0.0.1:{FreePorts.Udp(1)[0]}", "--memory");
+        info.Environment["FIRECLOUD__HTTP__LISTEN"] = "127.0.0.1:0";
+        info.Environment["OTEL_EXPORTER_OTLP_ENDPOINT"] = $"http://{silent.LocalEndpoint}";
+        await using var node = ServerProcess.Start(info);
+        await WaitUntilAsync(() => node.Log.Contains("Serving the web UI, metrics", StringComparison.Ordinal));
+        // The request leaves a span to export.
+        using var http = new HttpClient();
+        using var response = await http.GetAsync($"{WebAddress().Match(node.Log).Value}/readyz");
+
+        var (exitCode, _) = await node.TerminateAsync();
+
+        Assert.Equal(0, exitCode);
+        Assert.DoesNotContain("some requests have not completed", node.Log, StringComparison.Ordinal);
     }
 
     // Returns the ancestry of each span in the trace: the client's span ID, followed by the span names from the outermost span to

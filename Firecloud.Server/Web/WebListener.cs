@@ -86,10 +86,13 @@ internal static class WebListener
     }
 
     /// <summary>Stops and disposes an application. Requests in progress are aborted after one second.</summary>
-    public static async Task StopAsync(WebApplication app)
+    /// <param name="app">The application.</param>
+    /// <param name="onStopped">An action that runs after the last request, while the services are still available.</param>
+    public static async Task StopAsync(WebApplication app, Action? onStopped = null)
     {
         using var deadline = new CancellationTokenSource(ShutdownTimeout);
         await app.StopAsync(deadline.Token);
+        onStopped?.Invoke();
         await app.DisposeAsync();
     }
 }

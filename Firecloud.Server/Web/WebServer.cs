@@ -30,6 +30,8 @@ internal sealed class WebServer : IAsyncDisposable
 {
     public const int MaxConnections = ConnectionQuota.MaxHttpConnections;
 
+    private const int FinalExportTimeoutMs = 1000;
+
     private readonly WebApplication _app;
     private readonly ClusterStatusPoller _statusPoller;
     private readonly NodeMetrics _metrics;
@@ -185,11 +187,18 @@ internal sealed class WebServer : IAsyncDisposable
             : null;
     }
 
+    // Disposing the providers would wait 5 s each for a slow collector, but Aspire kills a node 6 s after asking it to stop.
+    private void StopTelemetry()
+    {
+        _app.Services.GetService<TracerProvider>()?.Shutdown(FinalExportTimeoutMs);
+        _app.Services.GetRequiredService<MeterProvider>().Shutdown(FinalExportTimeoutMs);
+    }
+
     public async ValueTask DisposeAsync()
     {
         _tls?.Dispose();
         await _statusPoller.DisposeAsync();
-        await WebListener.StopAsync(_app);
+        await WebListener.StopAsync(_app, StopTelemetry);
         Audit.LogRefusalCounts();
         _metrics.Dispose();
         Work.Dispose();

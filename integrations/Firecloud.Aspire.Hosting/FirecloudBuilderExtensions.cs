@@ -29,11 +29,15 @@ public static class FirecloudBuilderExtensions
         if (nodes is not (1 or 4))
             throw new ArgumentOutOfRangeException(nameof(nodes), nodes, "A local cluster has either 1 or 4 nodes.");
         var resource = new FirecloudResource(name);
-        if (builder.ExecutionContext.IsRunMode)
-            return LocalNodes.AddTo(builder.AddResource(resource), nodes);
+        var isLocal = builder.ExecutionContext.IsRunMode;
+        var cluster = isLocal ? builder.AddResource(resource) : builder.CreateResourceBuilder(resource);
+        // Otherwise, Aspire derives the name of the Orleans provider from the class of the resource.
+        cluster.WithOrleansProviderType("Redis");
+        if (isLocal)
+            return LocalNodes.AddTo(cluster, nodes);
         resource.ConnectionStringExpression = AddParameter(name);
         resource.ClientConnectionStringExpression = AddParameter($"{name}-client");
-        return builder.CreateResourceBuilder(resource);
+        return cluster;
 
         ReferenceExpression AddParameter(string parameter) =>
             ReferenceExpression.Create($"{builder.AddConnectionString(parameter).Resource}");
@@ -62,6 +66,7 @@ public static class FirecloudBuilderExtensions
     /// <summary>
     /// Injects the connection strings for <c>AddRedisClient("NAME")</c> and <c>AddKeyedFirecloud("NAME_client")</c> into an
     /// application. The first cluster that the application references is also the default for <c>AddFirecloud()</c>.
+    /// A local cluster also supplies the variables NAME_URI, NAME_HOST and NAME_PORT for Redis clients in other languages.
     /// </summary>
     /// <param name="builder">The builder of the application.</param>
     /// <param name="source">The cluster.</param>

@@ -14,4 +14,10 @@ public sealed class FirecloudResource : Resource, IResourceWithConnectionString,
 
     /// <summary>Gets or sets the directory that contains the data of all nodes, or null if the data is in memory.</summary>
     internal string? DataDirectory { get; set; }
+
+    /// <summary>Gets the properties that Aspire injects for applications in other languages.</summary>
+    internal Dictionary<string, ReferenceExpression> ConnectionProperties { get; } = [];
+
+    IEnumerable<KeyValuePair<string, ReferenceExpression>> IResourceWithConnectionString.GetConnectionProperties() =>
+        ConnectionProperties;
 }

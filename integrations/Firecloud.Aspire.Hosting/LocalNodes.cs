@@ -19,6 +19,8 @@ internal static class LocalNodes
         var nodes = Enumerable.Range(0, count).Select(index => AddNode(cluster, index, count)).ToArray();
         cluster.Resource.ClientConnectionStringExpression = ReferenceExpression.Create($"{MemberAddresses.Allocate(count)}");
         cluster.Resource.ConnectionStringExpression = GetRedisConnectionString(nodes);
+        // A URI names a single node. The last one keeps serving when a developer stops the master to try a failover.
+        AddConnectionProperties(cluster.Resource, nodes[^1]);
         // Store a multi-node cluster on disk, because an in-memory cluster cannot recover after a quorum of its nodes is stopped.
         if (count > 1)
             UseTemporaryDirectory(cluster);
@@ -99,6 +101,15 @@ internal static class LocalNodes
             text.Append($"{GetAddress(node, "sentinel")},");
         text.AppendLiteral("serviceName=firecloud");
         return text.Build();
+    }
+
+    // The names are those of Aspire's Redis resource.
+    private static void AddConnectionProperties(FirecloudResource cluster, ExecutableResource node)
+    {
+        var endpoint = node.GetEndpoint("redis");
+        cluster.ConnectionProperties["Host"] = ReferenceExpression.Create($"{endpoint.Property(EndpointProperty.IPV4Host)}");
+        cluster.ConnectionProperties["Port"] = ReferenceExpression.Create($"{endpoint.Property(EndpointProperty.Port)}");
+        cluster.ConnectionProperties["Uri"] = ReferenceExpression.Create($"redis://{GetAddress(node, "redis")}");
     }
 
     private static ReferenceExpression GetAddress(ExecutableResource node, string name)
