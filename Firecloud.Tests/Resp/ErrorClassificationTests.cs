@@ -33,6 +33,8 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("HGETEX @ PERSIST PERSIST FIELDS 1 f")]
     [InlineData("XDELEX @ IDS 2 1")]
     [InlineData("BITOP DIFF1 @ @2")]
+    [InlineData("SET @ x;PFADD @ x")]
+    [InlineData("PFADD @ x;APPEND @ x;PFCOUNT @")]
     public async Task Standard_Redis_error_is_recognized_and_can_be_caught_by_a_script(string commands)
     {
         var (error, inScript) = await RunAsync(commands);
@@ -55,7 +57,7 @@ public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
     [InlineData("SETBIT @ 4000000000 1")]
     [InlineData("HSETEX @ EX 9 FIELDS 1 f x")]
     [InlineData("MEMORY STATS")]
-    [InlineData("PFADD @ x")]
+    [InlineData("GEOADD @ x")]
     [InlineData("NOSUCH")]
     public async Task Firecloud_specific_error_is_recognized_and_aborts_a_script(string commands)
     {

@@ -34,6 +34,7 @@ internal static class CommandTable
         .. SubstringCommands.All,
         .. BitCommands.All,
         .. BitFieldCommands.All,
+        .. HyperLogLogCommands.All,
         .. SortCommands.All,
         .. InGroup("hash", HashCommands.All, HashFieldCommands.All),
         .. InGroup("list", ListCommands.All, PopCommands.ForLists, BlockingCommands.ForLists),

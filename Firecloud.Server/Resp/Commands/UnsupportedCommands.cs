@@ -40,12 +40,9 @@ internal static class UnsupportedCommands
         ("Monitoring", "The audit log (firecloud.security.audit) records writes.", ["MONITOR"]),
         ("Hash field expiration", HashFieldOptions.NoExpiry, ["HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT"]),
         (
-            "HyperLogLog and geospatial indexes",
+            "Geospatial indexes",
             "Firecloud treats these values as opaque bytes. Read the value, modify it in the client, and write it back with FIRECLOUD.CAS.",
             [
-                "PFADD",
-                "PFCOUNT",
-                "PFMERGE",
                 "GEOADD",
                 "GEOPOS",
                 "GEODIST",
