@@ -16,7 +16,7 @@ internal sealed class Switchover(RespServer server)
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(10);
 
-    private readonly ConnectionDrain _drain = new();
+    private readonly ConnectionDrain _drain = new(server.Node.Settings.IsDevelopment);
     private readonly TaskCompletionSource _stopRequested = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly TaskCompletionSource _closed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile ClientPause? _pause = new(); // The listeners accept clients before RunAsync is called.

@@ -31,15 +31,16 @@ internal enum DrainState
 }
 
 /// <summary>The state machine that moves the clients of a leaving node. See "Switchover" in docs/internals/protocol.md.</summary>
-internal sealed class ConnectionDrain
+/// <param name="isDevelopment">True to halve all durations, because Aspire kills a node 6 s after asking it to stop.</param>
+internal sealed class ConnectionDrain(bool isDevelopment = false)
 {
     // All durations are sixteenths of the node's drain timeout. The last three sixteenths are left for the coordinator.
-    private const int UnitMs = NodeDrain.TimeoutSeconds * 1000 / 16;
-    private const int FollowPeriodMs = 5 * UnitMs;
-    private const int LastResponseTimeoutMs = 2 * UnitMs;
-    private const int ServingDeadlineMs = 11 * UnitMs;
-    private const int ClosingDeadlineMs = 13 * UnitMs;
+    private const int FollowPeriodUnits = 5;
+    private const int LastResponseTimeoutUnits = 2;
+    private const int ServingDeadlineUnits = 11;
+    private const int ClosingDeadlineUnits = 13;
 
+    private readonly int _unitMs = NodeDrain.TimeoutSeconds * 1000 / 16 / (isDevelopment ? 2 : 1);
     private long _stopStartMs;
     private long _deadlineMs;
 
@@ -61,10 +62,10 @@ internal sealed class ConnectionDrain
         State = next;
         _deadlineMs = State switch
         {
-            DrainState.LastResponses => input.NowMs + LastResponseTimeoutMs,
-            DrainState.Lingering => _stopStartMs + ServingDeadlineMs,
-            >= DrainState.Closing => _stopStartMs + ClosingDeadlineMs,
-            _ => input.NowMs + FollowPeriodMs,
+            DrainState.LastResponses => input.NowMs + (LastResponseTimeoutUnits * _unitMs),
+            DrainState.Lingering => _stopStartMs + (ServingDeadlineUnits * _unitMs),
+            >= DrainState.Closing => _stopStartMs + (ClosingDeadlineUnits * _unitMs),
+            _ => input.NowMs + (FollowPeriodUnits * _unitMs),
         };
         return true;
     }
