@@ -3,7 +3,7 @@
 //
 //   Receives                           From                      Sends
 //   Tick                               its timer                 Heartbeat, and ConfigurationRequest to a member's MasterActor
-//   Heartbeat                          other members             HeartbeatResponse, and ConfigurationUpdate if the sender is behind
+//   Heartbeat                          other members             HeartbeatResponse, and ConfigurationUpdate if it is behind
 //   HeartbeatResponse                  other members             StaleStoreDetected to the replica, if the response proves that
 //   ConfigurationReply                 MasterActor of a member   nothing; the reply has the member's size limits
 //   a frame of another epoch           other nodes               ConfigurationUpdate or ConfigurationUpdateRequest
