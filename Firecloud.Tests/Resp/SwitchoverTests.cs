@@ -90,7 +90,8 @@ public sealed class SwitchoverTests
     }
 
     [Fact]
-    public void Clients_are_paused_before_the_first_step() => Assert.NotNull(new Switchover(server: null!).Pause);
+    public void Clients_are_paused_before_the_first_step() =>
+        Assert.NotNull(new Switchover(server: null!, new ConnectionDrain()).Pause);
 
     [Fact]
     public void Claim_is_abandoned_if_the_lost_primary_returns()

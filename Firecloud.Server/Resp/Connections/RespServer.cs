@@ -17,6 +17,7 @@ using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Switchovers;
 using Firecloud.Storage;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
@@ -79,7 +80,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         InputReservations = MemoryReservation.CreatePool(poolBytes, Time);
         KeyReservations = MemoryReservation.CreatePool(poolBytes, Time);
         CommandReservations = MemoryReservation.CreatePool(4L * settings.MaxPipeline, Time);
-        Switchover = new Switchover(this);
+        Switchover = new Switchover(this, new ConnectionDrain(node.Settings.IsDevelopment));
         _tls = tls;
         _sentinelChannels = new ChannelHub(Work, node.Counters) { AnnouncedChannels = SentinelCommands.Channels };
         _web = RespHost.Create(addresses, settings, limits, (listen, index) =>

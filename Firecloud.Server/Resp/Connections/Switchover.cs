@@ -12,11 +12,11 @@ namespace Firecloud.Server.Resp.Connections;
 /// Runs <see cref="PrimaryRole"/> and <see cref="ConnectionDrain"/>, and applies their states to the node and its connections.
 /// </summary>
 /// <param name="server">The local server.</param>
-internal sealed class Switchover(RespServer server)
+/// <param name="drain">The state machine that closes the connections.</param>
+internal sealed class Switchover(RespServer server, ConnectionDrain drain)
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(10);
 
-    private readonly ConnectionDrain _drain = new(server.Node.Settings.IsDevelopment);
     private readonly TaskCompletionSource _stopRequested = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly TaskCompletionSource _closed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile ClientPause? _pause = new(); // The listeners accept clients before RunAsync is called.
@@ -32,7 +32,7 @@ internal sealed class Switchover(RespServer server)
     public Interruption? LastPause => _lastPause;
 
     /// <summary>Gets a value indicating whether the Redis listener is closing its connections and accepts no new ones.</summary>
-    public bool IsClosing => _drain.RefusesClients;
+    public bool IsClosing => drain.RefusesClients;
 
     private static long NowMs => TimeProvider.System.MonotonicMs();
 
@@ -78,7 +78,7 @@ internal sealed class Switchover(RespServer server)
 
     // The connections raise no event when their state changes, so they are polled.
     private Task GetNextChange(ServiceView view, PrimaryRole role) =>
-        role.IsSteady && _drain.IsSteady ? Task.WhenAny(view.Replaced, _stopRequested.Task) : Task.Delay(PollInterval);
+        role.IsSteady && drain.IsSteady ? Task.WhenAny(view.Replaced, _stopRequested.Task) : Task.Delay(PollInterval);
 
     internal SwitchoverInput Observe(ServiceView view, RedisListeners listeners)
     {
@@ -137,8 +137,8 @@ internal sealed class Switchover(RespServer server)
 
     private bool StepDrain(in SwitchoverInput input)
     {
-        var hasChanged = _drain.Step(input);
-        switch (_drain.State)
+        var hasChanged = drain.Step(input);
+        switch (drain.State)
         {
             case DrainState.Shedding or DrainState.LastResponses when hasChanged:
                 // Redis Cluster clients are skipped, because they follow redirects instead.
@@ -150,7 +150,7 @@ internal sealed class Switchover(RespServer server)
                     client.DrainAfterNextResponse();
                 break;
             case DrainState.Closing or DrainState.ClosingSentinel:
-                foreach (var client in _drain.State == DrainState.Closing ? DataConnections : server.Connections)
+                foreach (var client in drain.State == DrainState.Closing ? DataConnections : server.Connections)
                     client.Drain();
                 break;
             case DrainState.Closed:
