@@ -12,7 +12,7 @@ internal static class CellChecks
         {
             if (cell.Diagnosis is { } diagnosis)
             {
-                yield return Report(cell, diagnosis, "See docs/operations/runbook.md before you change the cell.");
+                yield return Report(cell, diagnosis, "See docs/operations/cell-recovery.md before you change the cell.");
             }
             else if (!cell.IsServing)
             {

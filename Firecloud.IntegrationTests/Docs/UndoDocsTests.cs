@@ -6,7 +6,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Docs;
 
 /// <summary>
-/// Runs the "Undo a deletion" commands from docs/operations/runbook.md with the permissions of the user that the deployment guide
+/// Runs the "Undo a deletion" commands from docs/operations/backups.md with the permissions of the user that the deployment guide
 /// creates.
 /// </summary>
 [Trait("Category", "Extended")]
@@ -20,8 +20,8 @@ public sealed class UndoDocsTests
         await using var redis = await cluster.ConnectAsync();
         await redis.ExecuteAsync("AUTH", "app", password);
         using var directory = new WorkDirectory();
-        var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "runbook.md"));
-        var blocks = page.Split("### Undo a deletion")[1].Split("```");
+        var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "backups.md"));
+        var blocks = page.Split("## Undo a deletion")[1].Split("```");
         string[] jobs = [.. Enumerable.Range(0, 300).Select(i => $"{i}".PadLeft(100, 'j'))];
         await redis.ExecuteAsync(["LPUSH", "app:jobs:mail", .. jobs]);
         Assert.Contains("Total: 1 key, ", await RunAsync(0, "firecloud usage 'app:jobs:*'"), StringComparison.Ordinal);

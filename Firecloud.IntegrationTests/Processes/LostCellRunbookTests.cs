@@ -7,7 +7,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Executes the commands of "A cell is lost" in docs/operations/runbook.md.</summary>
+/// <summary>Executes the commands of "A cell is lost" in docs/operations/cell-recovery.md.</summary>
 [Trait("Category", "Extended")]
 public sealed class LostCellRunbookTests : IDisposable
 {
@@ -101,8 +101,8 @@ public sealed class LostCellRunbookTests : IDisposable
 
     private static (string, string, string, string) ReadCommands()
     {
-        var commands = File.ReadLines(Path.Combine(Command.Root, "docs", "operations", "runbook.md"))
-            .SkipWhile(line => line != "### A cell is lost")
+        var commands = File.ReadLines(Path.Combine(Command.Root, "docs", "operations", "cell-recovery.md"))
+            .SkipWhile(line => line != "## A cell is lost")
             .Skip(1)
             .TakeWhile(line => !line.StartsWith('#'))
             .Select(line => line.Trim())

@@ -44,7 +44,7 @@ public sealed class StableSurfaceTests
             .. Find(Read("docs/reference/metric-list.md"), @"^\| `(\w+)` \| (\w+) \| yes \| ([^|]*) \|", "$1|$2|$3")
                 .SelectMany(GetMetricNames),
             .. Find(Read("docs/reference/redis-commands.md"), @"^### (\S+)$", "redis $1"),
-            .. Find(Read("docs/operations/runbook.md"), @"(?<=^\| [^|]*)F\d{3}\b", "event $0"),
+            .. Find(Read("docs/reference/log-messages.md"), @"(?<=^\| [^|]*)F\d{3}\b", "event $0"),
             .. GetFieldNames(StatusJson.Default.NodeStatus, "status "),
         ];
         var settings = Read("docs/reference/configuration.md").Split("## Advanced settings")[0];

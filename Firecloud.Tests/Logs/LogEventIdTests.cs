@@ -5,12 +5,12 @@ using Xunit;
 namespace Firecloud.Tests.Logs;
 
 /// <summary>
-/// Verifies that every log message has an event ID and that docs/operations/runbook.md documents every event ID.
+/// Verifies that every log message has an event ID and that docs/reference/log-messages.md documents every event ID.
 /// </summary>
 public sealed partial class LogEventIdTests
 {
     [Fact]
-    public void Every_log_message_has_an_event_ID_that_is_documented_in_the_runbook()
+    public void Every_log_message_has_an_event_ID_that_is_documented()
     {
         var eventIds = new HashSet<int>();
         foreach (var project in ProductProject.All)
@@ -27,9 +27,9 @@ public sealed partial class LogEventIdTests
                 eventIds.UnionWith(EventIdPattern().Matches(text).Select(m => int.Parse(m.Groups[1].Value, null)));
             }
         }
-        var runbook = File.ReadAllText(Path.Combine(Command.Root, "docs", "operations", "runbook.md"));
-        var documentedIds = RunbookRowPattern()
-            .Matches(runbook)
+        var page = File.ReadAllText(Path.Combine(Command.Root, "docs", "reference", "log-messages.md"));
+        var documentedIds = TableRowPattern()
+            .Matches(page)
             .SelectMany(r => EventIdPattern().Matches(r.Value))
             .Select(m => int.Parse(m.Groups[1].Value, null));
         Assert.Equal(eventIds.Order(), documentedIds.Distinct().Order());
@@ -43,5 +43,5 @@ public sealed partial class LogEventIdTests
     private static partial Regex EventIdPattern();
 
     [GeneratedRegex(@"^\| F\d{3}.*? \|", RegexOptions.Multiline)]
-    private static partial Regex RunbookRowPattern();
+    private static partial Regex TableRowPattern();
 }

@@ -1,3 +1,5 @@
+- name: Overview
+  href: index.md
 - name: Protocol
   href: protocol.md
 - name: Cells

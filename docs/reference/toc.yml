@@ -24,12 +24,16 @@
   href: metrics.md
 - name: Metric list
   href: metric-list.md
+- name: Log messages
+  href: log-messages.md
 - name: Platforms
   href: platforms.md
 - name: Scripts
   href: scripts.md
 - name: Release artifacts
   href: artifacts.md
+- name: Releases
+  href: releases.md
 - name: kv739
   href: kv739.md
 - name: Backup format

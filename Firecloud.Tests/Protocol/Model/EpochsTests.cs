@@ -1,4 +1,4 @@
-// Tests how far the epoch advances when a backup is restored. The expected bounds are documented in docs/operations/runbook.md
+// Tests how far the epoch advances when a backup is restored. The expected bounds are documented in docs/operations/backups.md
 // under "Fencing tokens after data loss".
 using CsCheck;
 using Firecloud.Protocol.Model;
