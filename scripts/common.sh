@@ -118,6 +118,20 @@ build_of_commit() {
     print_line "$older"
 }
 
+# These Git paths cover everything except the documentation.
+code_paths=(. ':!docs' ':!*.md')
+
+# Prints the commit of the latest release whose code differs from the working tree.
+previous_release() {
+    local list=docs/reference/releases.md commit
+    while read -r commit; do
+        git -C "$root" diff --quiet "$commit" -- "${code_paths[@]}" 2> /dev/null && continue
+        print_line "$commit"
+        return
+    done < <(grep -oE '[0-9a-f]{40}' "$root/$list")
+    fail "$list lists no earlier release."
+}
+
 newer_sources() {
     find "$root"/Firecloud.{Protocol,Transport,Storage,Actors,Client,Server,Host} "$root/hocon" "$root"/*.props "$root/global.json" \
         \( -name bin -o -name obj \) -prune -o -type f -newer "$1" -print | head -n 1

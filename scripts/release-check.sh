@@ -8,7 +8,6 @@ all_checks="upgrade power-loss lab platforms ci endurance"
 results=.firecloud/release
 # Each line describes a completed run: the check, the commit, the exit code, the seconds and the directory of its files.
 history="$results/history"
-code_paths=(. ':!docs' ':!*.md')
 # Every process that a check starts inherits this variable, even if it leaves its process group.
 marker="RELEASE_CHECK_$$=1"
 
@@ -23,13 +22,10 @@ Checks: $all_checks
 TEXT
 }
 
-# Prints the latest release before this commit. Version 1.0.0 may have no tag.
-previous_release() { git describe --tags --abbrev=0 --match 'v*' HEAD^ 2> /dev/null || print_line b3cfdd70; }
-
 # set_command CHECK DIRECTORY sets "command" to the command line of a check that writes its files to the directory.
 set_command() {
     case "$1" in
-        upgrade) command=(scripts/upgrade-test.sh "$(previous_release)") ;;
+        upgrade) command=(scripts/upgrade-test.sh) ;;
         power-loss)
             command=(dotnet test Firecloud.IntegrationTests -c Release -v q --nologo --tl:off -p:RunAnalyzers=false
                 --filter PowerLossTests.Cluster_loses_nothing_in_300_power_losses --results-directory "$2"

@@ -26,8 +26,8 @@ jobs:
             command: dotnet restore Firecloud.sln --force -p:WarningsNotAsErrors=
           - name: Packages with the newest dependencies
             command: scripts/dependency-test.sh
-          - name: Upgrade from the latest release, if there is one
-            command: if tag="$(git describe --tags --abbrev=0 --match 'v*')"; then scripts/upgrade-test.sh "$tag"; fi
+          - name: Upgrade from the previous release
+            command: scripts/upgrade-test.sh
     runs-on: ubuntu-latest
     timeout-minutes: 300
     steps:

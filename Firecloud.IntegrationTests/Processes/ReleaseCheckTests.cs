@@ -27,7 +27,7 @@ public sealed class ReleaseCheckTests : IDisposable
 
     private static readonly string[] AllCalls =
     [
-        "upgrade-test.sh b3cfdd70",
+        "upgrade-test.sh",
         "dotnet test",
         "lab.sh mission",
         "platform-test.sh",
@@ -45,7 +45,7 @@ public sealed class ReleaseCheckTests : IDisposable
     public async Task Script_reuses_earlier_results_if_only_documentation_has_changed()
     {
         await RunAsync(CreateRepository);
-        var first = await RunAsync("git tag v1.1.0 && git rev-parse --short=8 HEAD");
+        var first = await RunAsync("git rev-parse --short=8 HEAD");
         await AssertCallsAsync(AllCalls, exitCode: 0);
 
         var second = await RunAsync("touch docs/a.svg README.md; git add .; git commit -qm docs; git rev-parse --short=8 HEAD");
@@ -54,8 +54,26 @@ public sealed class ReleaseCheckTests : IDisposable
         Assert.Contains($"| ci | passed | {first} |", Table, StringComparison.Ordinal);
 
         await RunAsync("touch a.cs; git add .; git commit -qm code");
-        await AssertCallsAsync(["upgrade-test.sh v1.1.0"], exitCode: 0, "upgrade");
+        await AssertCallsAsync(["upgrade-test.sh"], exitCode: 0, "upgrade");
         Assert.Contains("| ci | not run |", Table, StringComparison.Ordinal);
+    }
+
+    [ConditionalFact(Needs.Git)]
+    public async Task Previous_release_is_the_latest_recorded_one_with_other_code()
+    {
+        const string Find = "source scripts/common.sh; previous_release";
+        await RunAsync($"{CreateRepository}\nmkdir docs/reference; touch docs/reference/releases.md");
+        Assert.Contains(
+            "lists no earlier release",
+            (await Command.RunAsync(CreateCommand(Find))).Errors,
+            StringComparison.Ordinal
+        );
+
+        var first = await RunAsync("git rev-parse HEAD");
+        var second = await RunAsync("touch a.cs; git add .; git commit -qm code; git rev-parse HEAD");
+        await File.WriteAllTextAsync(PathOf("docs/reference/releases.md"), $"| 1.1.0 | `{second}` |\n| 1.0.0 | `{first}` |\n");
+        Assert.Equal(first, await RunAsync(Find));
+        Assert.Equal(second, await RunAsync($"echo >> a.cs; {Find}"));
     }
 
     [ConditionalFact(Needs.Git)]
