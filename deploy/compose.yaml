@@ -10,7 +10,7 @@
 # Redis clients connect to localhost:7379 through 7382, and the web UI is at http://localhost:9808. Library clients and the
 # firecloud command connect to localhost:8808 through 8811, or to node-0:8808 from a container on the same network.
 x-node: &node
-  image: ${FIRECLOUD_IMAGE:-firecloud:1.1.0}
+  image: ${FIRECLOUD_IMAGE:-firecloud:1.2.0}
   command: [serve]
   restart: on-failure
   read_only: true
@@ -20,6 +20,7 @@ x-node: &node
 
 x-settings: &settings
   FIRECLOUD__MEMBERS: node-0:8808,node-1:8808,node-2:8808,node-3:8808
+  FIRECLOUD__CONTROL__PORT: "8908"
   FIRECLOUD__RESP__LISTEN: "*:7379"
   FIRECLOUD__HTTP__LISTEN: "*:9808"
   # To run without a login, replace the next line with FIRECLOUD__SECURITY__ANONYMOUS_ACCESS: write and FIRECLOUD__SECURITY__PROTECTED_MODE: "off".

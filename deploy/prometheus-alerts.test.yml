@@ -1,4 +1,4 @@
-# Unit tests for the alerts. Run them with `promtool test rules`.
+# Unit tests for the alerts. Run them with `promtool test rules`. IncidentAlertTests generates those for whole incidents.
 rule_files: [prometheus-alerts.yml]
 tests:
   - interval: 1m
@@ -36,7 +36,7 @@ tests:
       - expr: max by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 1h
         exp_samples:
-          - { labels: '{alertname="FirecloudAbsentMemberRetainsSpace", instance="filling"}', value: 1 }
+          - { labels: '{alertname="FirecloudAbsentMemberRetainsSpace"}', value: 1 }
           - { labels: '{alertname="FirecloudDiskSpaceLow", instance="low"}', value: 1 }
           - { labels: '{alertname="FirecloudRequestsRefused"}', value: 1 }
           - { labels: '{alertname="FirecloudReplicaBehind", instance="stuck"}', value: 1 }

@@ -64,13 +64,34 @@ public sealed class InitCommandTests : IDisposable
     public async Task Init_gives_the_nodes_of_one_machine_their_own_ports_and_directories()
     {
         var run = await Command.RunAsync(
-            Command.Host("init", _directory, "127.0.0.1", "127.0.0.2", "localhost:8809", "--data", "/data")
+            Command.Host("init", _directory, "127.0.0.1", "127.0.0.2", "localhost:8909", "--data", "/data")
         );
         Assert.True(run.ExitCode == 0, $"{run}");
         var configs = Directory.GetDirectories(_directory).Select(d => ConfigFiles.Read($"{d}/firecloud.conf")).ToList();
         Assert.Equal(3, configs.DistinctBy(c => c.GetString("firecloud.http.listen")).Count());
+        Assert.Equal([8908, 8910, 8911], configs.Select(c => NodeSettings.From(c).Control.Port).Order());
         Assert.Equal(3, configs.DistinctBy(c => NodeSettings.From(c).Storage.DataDirectory).Count());
         Assert.All(configs, c => Assert.NotNull(Secrets.Read(c)));
+    }
+
+    [Fact]
+    public async Task Init_and_the_production_template_use_the_ports_that_the_deployment_guide_lists()
+    {
+        var run = await Command.RunAsync(Command.Host("init", _directory, "a", "b", "c", "d"));
+        Assert.True(run.ExitCode == 0, $"{run}");
+        var guide = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));
+        var generated = Directory.GetDirectories(_directory).Select(d => ConfigFiles.Read($"{d}/firecloud.conf")).ToList();
+
+        foreach (var config in generated.Append(ConfigFiles.Read(Path.Combine(Command.Root, "hocon", "production.conf"))))
+        {
+            var settings = NodeSettings.From(config);
+            AssertListed($"{settings.Address.Port} | UDP | `members`");
+            AssertListed($"{settings.Control.Port} | UDP | `control.port`");
+        }
+        foreach (var config in generated)
+            AssertListed($"{config.GetString("firecloud.http.listen").Split(':')[1]} | TCP | `http.listen`");
+
+        void AssertListed(string row) => Assert.Contains($"\n| {row}", guide, StringComparison.Ordinal);
     }
 
     [Fact]

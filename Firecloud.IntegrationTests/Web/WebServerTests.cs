@@ -249,7 +249,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
 
     // Matches metric names. The lookbehind excludes the labels firecloud_cell, firecloud_member and firecloud_outcome, which have
     // the same prefix as the metrics.
-    [GeneratedRegex("(?:firecloud|dotnet)_\\w+(?=[\\[{ )]|\\\\?\")(?<!firecloud_(?:cell|member|outcome|problem))")]
+    [GeneratedRegex("(?:firecloud|dotnet)_\\w+(?=[\\[{ )]|\\\\?\")(?<!firecloud_(?:cell|cluster|member|outcome|problem))")]
     private static partial Regex ReferencedMetricName();
 
     [GeneratedRegex("^# TYPE (\\S+) (\\S+)\n(?:# UNIT .*\n)?# HELP \\S+ (.*)$", RegexOptions.Multiline)]

@@ -88,6 +88,12 @@ internal sealed class NodeMetrics : IDisposable
         AddGauge("firecloud.members.changing", "{change}", "1 if a membership change is in progress, otherwise 0.", s =>
             s.Change is null ? 0 : 1
         );
+        _meter.CreateObservableGauge(
+            "firecloud.member.index",
+            () => Measure<long>(status => [MeasureIndex(status)]),
+            "{member}",
+            "The index of this node among the members of its cell. The labels are this node's own address and cell."
+        );
         AddMemberGauge("firecloud.member.reachable", "{member}", "1 if the member is reachable from this node, otherwise 0.", m =>
             m.Reachable ? 1 : 0
         );
@@ -361,6 +367,13 @@ internal sealed class NodeMetrics : IDisposable
                 refused.Count,
                 new KeyValuePair<string, object?>("firecloud.command", refused.Command)
             ));
+
+    private static Measurement<long> MeasureIndex(NodeStatus status) =>
+        new(
+            status.Node,
+            new KeyValuePair<string, object?>("firecloud.member", status.Address),
+            new KeyValuePair<string, object?>("firecloud.cell", status.ScaleOut?.Cell ?? 0)
+        );
 
     private static double? GetRelayCount(MemberStatus member) =>
         member.Route switch

@@ -14,6 +14,7 @@ namespace Firecloud.Host.Commands.Node;
 /// </summary>
 internal static class InitCommand
 {
+    private const int FirstControlPort = 8908;
     private const int FirstHttpPort = 9808;
 
     private static readonly Argument<string> OutputDirectoryArgument = new("DIR")
@@ -136,6 +137,13 @@ internal static class InitCommand
         return isShared && !isUnique ? Path.Combine(path, "node-{node}") : path;
     }
 
+    // The nodes of one machine take consecutive ports, except for those that are their data ports.
+    private static int GetControlPort(Member member, List<Member> colocated) =>
+        Enumerable
+            .Range(FirstControlPort, 2 * colocated.Count)
+            .Except(colocated.Select(other => (int)other.Port))
+            .ElementAt(colocated.IndexOf(member));
+
     private static void WriteFiles(
         string outputDirectory,
         string[] machines,
@@ -188,8 +196,8 @@ internal static class InitCommand
                   # The failure zone of this machine, such as its rack. A node without a zone counts as a zone of its own.
                   zone = {{Hocon.Quote(zones[i] ?? "")}}
                   storage.data-dir = {{Hocon.Quote(data)}}
-                  # If a firewall separates the nodes, set the UDP port of the control plane and open it.
-                  # control.port = 8908
+                  # The UDP port of the control plane, which the other nodes must be able to reach.
+                  control.port = {{GetControlPort(members[i], colocated)}}
                   # The users for HTTP and the Redis protocol. The password of admin is in the file admin-password, which the node does not read.
                   # The user clients defines the rights of the secret that `firecloud client-secret` prints.
                   security.users = ["admin {{hash}} admin", "clients - write"]

@@ -18,9 +18,10 @@ spec:
         ca: { secret: { name: {{ quote .Values.tls.secretName }}, key: ca.crt } }
         serverName: {{ include "firecloud.fullname" . }}-0.{{ include "firecloud.domain" . }}
       {{- end }}
-      # The alerts and the dashboard select this job.
+      # The alerts and the dashboard select this job. The alerts keep clusters apart by the second label.
       relabelings:
         - { targetLabel: job, replacement: firecloud }
+        - { targetLabel: firecloud_cluster, replacement: "{{ .Release.Namespace }}/{{ include "firecloud.fullname" . }}" }
 {{- with .Values.prometheus.rules }}
 ---
 apiVersion: monitoring.coreos.com/v1
