@@ -42,7 +42,11 @@ public sealed class LuaFuzzTests
           insert = function(list, ...) table.insert(list, ...) return list end,
           remove = function(list, ...) return table.remove(list, ...), list end,
           operators = function(a, b) return a .. b, a % b, a + b, #tostring(a) / -#{} end,
-          echo = function(...) local response = redis.pcall('ECHO', ...) return response.err or response end,
+          -- Firecloud formats a number as Redis 8 does, whereas the server may be older. Both texts must have the same value.
+          echo = function(...)
+            local response = redis.pcall('ECHO', ...)
+            return response.err or type((...)) == 'number' and tonumber(response) + 0 or response
+          end,
           tostring = function(value) return type(value) == 'table' or tostring(value) end,
         }
         local results, i = {}, 1

@@ -151,7 +151,10 @@ public sealed class ReserveTests(ITestOutputHelper output) : IAsyncLifetime
         await redis.ExecuteAsync("EVAL", "for i = 1, 3000 do redis.call('XADD', 's', i, 'n', i) end", "0");
         await redis.ExecuteAsync("XGROUP", "CREATE", "s", "g", "0");
         for (var i = 0; i < keys; i++)
-            Assert.Equal(ResultKind.Done, (await _cluster.PutAsync(0, $"key-{i}", ReserveWorkload.CreateText(random))).Kind);
+        {
+            var result = await _cluster.PutAsync(0, $"key-{i}", ReserveWorkload.CreateText(random));
+            Assert.True(result.Kind == ResultKind.Done, $"Put {i} ended as {result.Kind}: {result.Message}");
+        }
         if (!onDisk)
             await _cluster.PutAsync(0, "filler", new string('v', 1 << 20));
         _disks.All.ForEach(disk => disk.FillAllBut(1500 << 10));
