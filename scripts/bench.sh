@@ -11,7 +11,7 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
        scripts/bench.sh publish    run the suites of docs/benchmarks/results.md, and update that page and the README
 
   results           compare with etcd, Redis and Garnet
-  applications      compare BullMQ, Hangfire, sessions and Akka.Persistence with Redis or PostgreSQL
+  applications      compare BullMQ, Hangfire and Akka.Persistence with Redis or PostgreSQL, and measure sessions
   versions COMMIT   compare this build with the build of another commit
   networks COMMIT   compare this build with that commit over delayed and lossy links
   bulk [COMMIT]     compare recovery, repair, shard moves, backup, restore and expiration with that commit and etcd

@@ -14,6 +14,7 @@ usage: scripts/lab.sh [all|mission|health|NAME …] [--peer etcd] [--profile NAM
                                 [--settings FILE] [--out FOLDER]
        scripts/lab.sh bottleneck [firecloud] [etcd] [--mbits N] [--queue-ms N] [--value-bytes N] [--steps X,X] [--seconds N]
                                  [--connections N] [--forwarded] [--tcp] [--members 3|4] [--settings FILE] [--out FOLDER]
+       scripts/lab.sh outages [NAME …]      compare Firecloud with etcd, and update the table in the documentation
        scripts/lab.sh report FOLDER         write the report of a running or finished endurance run
        scripts/lab.sh list                  list the scenarios
        scripts/lab.sh compare FOLDER …      compare the results of earlier runs
@@ -43,7 +44,7 @@ exit_with_error() {
 for argument in "$@"; do
     case "$argument" in
         -h|--help) usage; exit 0 ;;
-        etcd)
+        etcd|outages)
             command -v etcd > /dev/null || exit_with_error "etcd is not installed. To install it, run as root: apt-get install etcd-server" 4 ;;
     esac
 done
@@ -57,7 +58,9 @@ ensure_build # Use the same precompiled build as launch.sh, because JIT compilat
 export FIRECLOUD_DLL="$dll"
 build=$(dotnet build testing/Firecloud.Lab -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 stop_compiler_server
-echo "commit $(git rev-parse --short HEAD 2>/dev/null || echo unknown), $(uname -sm)"
+FIRECLOUD_COMMIT="$(git rev-parse --short HEAD 2>/dev/null || echo unknown)"
+export FIRECLOUD_COMMIT
+echo "commit $FIRECLOUD_COMMIT, $(uname -sm)"
 # Many nodes share one machine and restart often. These settings reduce the CPU time that the .NET runtime itself uses.
 if [[ "${1:-}" == cells ]]; then
     export DOTNET_TieredCompilation=0 DOTNET_gcServer=0 DOTNET_EnableWriteXorExecute=0 DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0

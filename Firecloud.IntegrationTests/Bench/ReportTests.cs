@@ -100,9 +100,40 @@ public sealed class ReportTests
     }
 
     [Fact]
+    public void Readme_table_has_every_row_and_the_versions_of_the_peers_when_only_ResultsBench_has_run()
+    {
+        var rows = ResultsBench.Suite.SelectRows(ResultsBench.Suite.Defaults, only: null);
+        var series = rows.SelectMany(row => new[] { row.Measured, row.Reference }).OfType<Series>();
+        var samples = series
+            .Select(each => each.Metric)
+            .Distinct()
+            .ToDictionary(metric => metric, _ => new List<Sample> { new() });
+        foreach (var (metric, quantity) in series)
+            samples[metric][0][quantity] = metric.Contender.Peer is null ? 1234 : 5678;
+        var peers = new Dictionary<ExternalProgram, string> { [ExternalProgram.Etcd] = "3.5", [ExternalProgram.Redis] = "8.0" };
+
+        var table = ResultsBench.FormatReadme(new Report(rows, samples, "Conditions.") { Peers = peers });
+
+        var lines = table.Split('\n');
+        Assert.Equal(5, lines.Count(line => line.EndsWith("| 1,200 | etcd 3.5 | 5,700 | 0.22 |", StringComparison.Ordinal)));
+        Assert.Equal(4, lines.Count(line => line.EndsWith("| 1,200 | Redis 8.0 | 5,700 | 0.22 |", StringComparison.Ordinal)));
+        Assert.EndsWith("Conditions.\nCompared with etcd 3.5, Redis 8.0.\n", table, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData(152_938, "150,000")]
+    [InlineData(9.96, "10")]
+    [InlineData(5.02, "5.0")]
+    [InlineData(0.0556, "0.056")]
+    [InlineData(0, "0")]
+    public void Spread_rounds_to_two_significant_digits(double value, string expected) =>
+        Assert.Equal(expected, Spread.FormatRounded(value));
+
+    [Fact]
     public void Readme_and_results_page_show_the_same_run()
     {
-        Assert.Equal(ResultsBench.PageSummary.Read(), ResultsBench.ReadmeSummary.Read());
+        var conditions = ResultsBench.ReadmeSummary.Read().Split("\n\n")[1];
+        Assert.EndsWith(conditions, ResultsBench.PageSummary.Read(), StringComparison.Ordinal);
         Assert.NotEmpty(ResultsBench.PageRatios.Read());
     }
 

@@ -401,6 +401,6 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         Assert.True(process.Log.Contains(expectedText, StringComparison.Ordinal), process.Log);
     }
 
-    [GeneratedRegex("```csharp\n(.*?)```", RegexOptions.Singleline)]
+    [GeneratedRegex("```csharp\n(using Firecloud.Client;.*?)```", RegexOptions.Singleline)]
     private static partial Regex CSharpCodeBlock();
 }

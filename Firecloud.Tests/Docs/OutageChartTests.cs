@@ -24,11 +24,13 @@ public sealed class OutageChartTests
     public void Chart_shows_the_published_outages()
     {
         var page = File.ReadAllLines(Path.Combine(Command.Root, "docs/internals/fault-injection.md"));
-        var table = page.SkipWhile(line => line != "| Scenario | Firecloud | etcd |")
+        var table = page.SkipWhile(line => line != "<!-- outages:start -->")
+            .Skip(1)
             .TakeWhile(line => line.Length > 0)
             .Select(line => line.Split('|', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
             .ToDictionary(cells => cells[0].Trim('`'));
-        var rows = Faults.Select((fault, index) => DrawRow(fault.Title, table[fault.Scenario], (index + 1) * RowHeight));
+        var stores = table["Scenario"];
+        var rows = Faults.Select((fault, index) => DrawRow(fault.Title, stores, table[fault.Scenario], (index + 1) * RowHeight));
         var height = (Faults.Length + 1) * RowHeight;
         var chart = $"""
             <svg xmlns="http://www.w3.org/2000/svg" width="660" height="{height}" font-family="sans-serif" font-size="13">
@@ -41,11 +43,11 @@ public sealed class OutageChartTests
         GeneratedDocument.AssertCurrent("docs/images/outages.svg", chart);
     }
 
-    private static string DrawRow(string title, string[] cells, int top) =>
+    private static string DrawRow(string title, string[] stores, string[] cells, int top) =>
         $"""
             <text x="12" y="{top + 21}">{title}</text>
-            {DrawBar("Firecloud", cells[1], top, "#d9480f")}
-            {DrawBar("etcd", cells[2], top + 18, "#6c8ead")}
+            {DrawBar(stores[1], cells[1], top, "#d9480f")}
+            {DrawBar(stores[2], cells[2], top + 18, "#6c8ead")}
             """;
 
     private static string DrawBar(string store, string duration, int top, string color)

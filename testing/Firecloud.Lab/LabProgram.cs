@@ -92,6 +92,8 @@ internal static class LabProgram
             return await RunCellsAsync(arguments, stop.Token);
         if (arguments.Names is ["bottleneck", ..])
             return await RunBottleneckAsync(arguments, stop.Token);
+        if (arguments.Names is ["outages", ..])
+            return await CompareOutagesAsync(all, arguments, stop.Token);
         if (arguments.Names is ["endurance"])
         {
             await EnduranceRun.RunAsync(arguments, stop.Token);
@@ -108,6 +110,33 @@ internal static class LabProgram
         {
             context.Cancel = true;
             stop.Cancel();
+        }
+    }
+
+    private static async Task<int> CompareOutagesAsync(
+        IReadOnlyList<Scenario> all,
+        LabArguments arguments,
+        CancellationToken stop
+    )
+    {
+        var etcdVersion = await ProgramVersion.ReadAsync("etcd");
+        string[] names = arguments.Names.Count > 1 ? [.. arguments.Names.Skip(1)] : OutageTable.Scenarios;
+        var scenarios = SelectScenarios(all, arguments with { Names = names });
+        var setupFailures = new List<string>();
+        var firecloud = await RunStoreAsync("firecloud");
+        var etcd = await RunStoreAsync("etcd");
+        // A missed target is a valid measurement, whereas a failed run is not.
+        if (PrintProblemsAndGetExitCode([.. firecloud, .. etcd], setupFailures) == ExitFailed)
+            return ExitFailed;
+        var table = OutageTable.Format(firecloud, etcd, etcdVersion);
+        OutageTable.Publish(table);
+        Console.WriteLine($"\n{table}\nUpdated {OutageTable.Page}. Timelines, logs and results: {arguments.Out}");
+        return 0;
+
+        Task<List<ScenarioResult>> RunStoreAsync(string store)
+        {
+            var directory = Directory.CreateDirectory(Path.Combine(arguments.Out, store)).FullName;
+            return RunAllAsync(scenarios, arguments with { Peer = store, Out = directory }, setupFailures, stop);
         }
     }
 
@@ -223,7 +252,7 @@ internal static class LabProgram
                 JsonSerializer.Serialize(results, Json),
                 stop
             );
-            var gap = result.Worst(c => Math.Max(c.FaultGapMs ?? 0, c.HealedGapMs ?? 0));
+            var gap = result.LongestGap;
             var locked = result.LockAcquisitions > 0 ? $", {result.LockAcquisitions} lock acquisitions" : "";
             var abandoned = result.AbandonedWrites > 0 ? $", {result.AbandonedWrites} abandoned writes" : "";
             var watched =

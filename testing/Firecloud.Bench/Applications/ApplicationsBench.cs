@@ -7,7 +7,7 @@ internal static class ApplicationsBench
 {
     public static readonly Suite Suite = new(
         "applications",
-        "Measure BullMQ, Hangfire, ASP.NET Core sessions and Akka.Persistence, compared with Redis or PostgreSQL.",
+        "Compare BullMQ and Hangfire with Redis, and Akka.Persistence with PostgreSQL, and measure ASP.NET Core sessions.",
         new Plan(Rounds: 3, Seconds: 2, WarmSeconds: 60) { MaxWarmSeconds = 110 },
         _ => CreateRows()
     )
@@ -32,7 +32,7 @@ internal static class ApplicationsBench
         await SecureRedis.StartAsync(stores.CreateDirectory())
     )
     {
-        UnsupportedReason = ExternalProgram.Redis.UnsupportedReason,
+        Peer = ExternalProgram.Redis,
         WarmsUpQuickly = true,
     };
 
@@ -44,7 +44,7 @@ internal static class ApplicationsBench
         await new SqlActors((PostgresServers)await stores.GetOrStartAsync(PostgresProcesses)).StartAsync()
     )
     {
-        UnsupportedReason = PostgresServers.UnsupportedReason,
+        Peer = PostgresServers.Server,
         WarmsUpQuickly = true,
     };
 
@@ -55,12 +55,8 @@ internal static class ApplicationsBench
             CompareBullMq(workers: 8),
             CompareBullMq(workers: 64),
             CompareWithRedis("hangfire", "Hangfire jobs", HangfireLoad.MeasureAsync),
-            CompareWithRedis("sessions", "requests that read a session", (endpoint, meter, time) =>
-                SessionLoad.MeasureAsync(endpoint, meter, time, changes: false)
-            ),
-            CompareWithRedis("sessions", "requests that change a session", (endpoint, meter, time) =>
-                SessionLoad.MeasureAsync(endpoint, meter, time, changes: true)
-            ),
+            MeasureSessions("requests that read a session", changes: false),
+            MeasureSessions("requests that change a session", changes: true),
             CompareWithPostgres("persist", "persisted events", (actors, meter, time) =>
                 actors.PersistAsync(Entities, tag: null, meter, time)
             ),
@@ -71,6 +67,15 @@ internal static class ApplicationsBench
                 actors.ReplayAsync(ReplayedEvents, meter, time)
             ),
         ];
+
+    // Sessions are not compared with Redis, because the client's CPU time would limit that rate.
+    private static Row MeasureSessions(string title, bool changes)
+    {
+        var metric = Metric.Create<SecureCluster>(title, Cluster, (cluster, time) =>
+            SessionLoad.MeasureAsync(cluster.Master, cluster.Meter, time, changes)
+        );
+        return new Row("sessions", metric[Sample.PerSecond]);
+    }
 
     private static Row CompareBullMq(int workers) =>
         CompareWithRedis(
@@ -117,12 +122,5 @@ internal static class ApplicationsBench
     {
         var tables = $"{report.ToTable().ToMarkdown()}\n{CreateCostTable(report).ToMarkdown()}";
         DocumentSection.OfResults("applications").Write($"{tables}\n{report.Conditions}\n");
-        var summary = new Table("Per second", "Firecloud with passwords and TLS", "Other system", "Its rate");
-        foreach (var (_, measured, reference) in report.Rows)
-        {
-            var other = reference!.Metric.Contender.Title;
-            summary.Add(measured.Metric.Title, report.FormatMedian(measured), other, report.FormatMedian(reference));
-        }
-        new DocumentSection("README.md", "applications").Write(summary.ToMarkdown());
     }
 }

@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using Firecloud.Bench.Load;
+using Firecloud.Bench.Runner;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Npgsql;
@@ -23,8 +24,14 @@ internal sealed class PostgresServers : IAsyncDisposable
     private readonly List<ServerProcess> _servers = [];
     private readonly int[] _ports = FreePorts.Tcp(2);
 
-    public static string? UnsupportedReason =>
-        Programs is null ? "PostgreSQL is not installed. To install it, run: RUNLEVEL=1 apt-get install postgresql" : null;
+    public static ExternalProgram Server { get; } =
+        new(
+            "PostgreSQL",
+            Path.Combine(Programs ?? $"{Versions}/VERSION/bin", "postgres"),
+            "RUNLEVEL=1 apt-get install postgresql"
+        );
+
+    public static string? UnsupportedReason => Server.UnsupportedReason;
 
     public string ConnectionString => $"Host=127.0.0.1;Port={_ports[0]};Username={User}";
 

@@ -24,12 +24,7 @@ internal static class BulkBench
         var baseline = hasBaseline
             ? CreateBuild(BulkOptions.Baseline, "Baseline", FirecloudNodes.BaselineHostVariable, options.BaselineLimit)
             : null;
-        var etcd = CreateContender(
-            BulkOptions.Etcd,
-            "etcd",
-            directory => new EtcdBulkStore(directory, options),
-            ExternalProgram.Etcd.UnsupportedReason ?? ExternalProgram.EtcdClient.UnsupportedReason
-        );
+        var etcd = CreateContender(BulkOptions.Etcd, "etcd", path => new EtcdBulkStore(path, options), ExternalProgram.Etcd);
         var rows = new List<Row>();
 
         var idle = Define<BulkStore>("recovery", "empty member", store => store.RecoverAsync());
@@ -89,11 +84,12 @@ internal static class BulkBench
                 LoadsByImport = id == BulkOptions.Current,
             });
 
-        Contender? CreateContender(string id, string title, Func<string, BulkStore> create, string? unsupportedReason = null) =>
+        Contender? CreateContender(string id, string title, Func<string, BulkStore> create, ExternalProgram? peer = null) =>
             options.Includes(id)
                 ? new(title, stores => Task.FromResult<IAsyncDisposable>(create(stores.CreateDirectory())))
                 {
-                    UnsupportedReason = unsupportedReason,
+                    Peer = peer,
+                    UnsupportedReason = peer == ExternalProgram.Etcd ? ExternalProgram.EtcdClient.UnsupportedReason : null,
                 }
                 : null;
 

@@ -1,4 +1,3 @@
-using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Stores;
 using Firecloud.TestSupport.Network;
@@ -21,7 +20,8 @@ internal static class DelayedContenders
     public static Contender CreateEtcd(string title, DeploymentProfile profile) =>
         new(title, async stores => await DelayedEtcd.StartAsync(stores.CreateDirectory(), profile))
         {
-            UnsupportedReason = DelayedNetwork.UnsupportedReason ?? Contenders.Etcd.UnsupportedReason,
+            Peer = ExternalProgram.Etcd,
+            UnsupportedReason = DelayedNetwork.UnsupportedReason,
             WarmsUpQuickly = true,
         };
 }

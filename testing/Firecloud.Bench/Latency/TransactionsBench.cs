@@ -17,7 +17,7 @@ internal static class TransactionsBench
     )
     {
         PausesIdleStores = true,
-        Publish = Publish,
+        Publish = DocumentSection.OfResults("transactions").WriteReport,
     };
 
     private const int SharedRate = 2500;
@@ -30,18 +30,6 @@ internal static class TransactionsBench
     private static readonly Contender RegionsMaster = Connect(Regions, "master", nodes: 1);
     private static readonly Contender RegionsAllNodes = Connect(Regions, "all nodes", DelayedFirecloud.Nodes);
     private static readonly Contender Etcd = DelayedContenders.CreateEtcd("zones, etcd", DeploymentProfile.Zones);
-
-    private static void Publish(Report report)
-    {
-        DocumentSection.OfResults("transactions").WriteReport(report);
-        var table = new Table("Across zones", "Firecloud, RESP", "etcd");
-        foreach (var row in CompareWithEtcd())
-        {
-            var title = $"{row.Measured.Metric.Title}: {row.Measured.Quantity}";
-            table.Add(title, report.FormatMedian(row.Measured), report.FormatMedian(row.Reference!));
-        }
-        new DocumentSection("README.md", "zones").Write(table.ToMarkdown());
-    }
 
     private static Row[] CompareWithEtcd()
     {

@@ -37,4 +37,12 @@ internal readonly record struct Spread(double Median, double Low, double High)
     /// <summary>Formats a number. Values below 100 have up to two decimal places, and larger values have none.</summary>
     public static string Format(double value) =>
         value.ToString(Math.Abs(value) < 100 ? "0.##" : "n0", CultureInfo.InvariantCulture);
+
+    /// <summary>Formats a number with two significant digits.</summary>
+    public static string FormatRounded(double value)
+    {
+        var rounded = double.Parse(value.ToString("e1", CultureInfo.InvariantCulture), CultureInfo.InvariantCulture);
+        var decimals = rounded is > 0 and < 10 ? 1 - (int)Math.Floor(Math.Log10(rounded)) : 0;
+        return rounded.ToString($"n{decimals}", CultureInfo.InvariantCulture);
+    }
 }

@@ -22,7 +22,7 @@ internal static class Contenders
 
     public static readonly Contender Etcd = new("etcd", async stores => await EtcdServers.StartAsync(stores.CreateDirectory()))
     {
-        UnsupportedReason = ExternalProgram.Etcd.UnsupportedReason,
+        Peer = ExternalProgram.Etcd,
     };
 
     public static readonly Contender RedisSynced = CreateRedis("Redis, synced replicas", RedisDurability.SyncedAndWaited);
@@ -30,7 +30,7 @@ internal static class Contenders
 
     public static readonly Contender Garnet = new("Garnet, one server", async _ => await GarnetServer.StartAsync())
     {
-        UnsupportedReason = ExternalProgram.Garnet.UnsupportedReason,
+        Peer = ExternalProgram.Garnet,
     };
 
     public static readonly Contender Launched = new("Firecloud, cold start", async _ => await LaunchedServers.StartAsync())
@@ -44,7 +44,7 @@ internal static class Contenders
     private static Contender CreateRedis(string title, RedisDurability durability) =>
         new(title, async stores => await RedisServers.StartAsync(stores.CreateDirectory(), durability))
         {
-            UnsupportedReason = ExternalProgram.Redis.UnsupportedReason,
+            Peer = ExternalProgram.Redis,
             WarmsUpQuickly = true,
         };
 }

@@ -12,8 +12,15 @@ internal sealed class Contender(string title, Func<StoreManager, Task<IAsyncDisp
     /// <summary>Gets the underlying cluster if this instance only adds a client to it, and otherwise this instance.</summary>
     public Contender Cluster => _cluster ?? this;
 
+    /// <summary>Gets the server program, whose version the report names, or null if the contender is Firecloud.</summary>
+    public ExternalProgram? Peer { get; init; }
+
     /// <summary>Gets the reason why this machine cannot run the contender, or null if it can.</summary>
-    public string? UnsupportedReason { get; init; }
+    public string? UnsupportedReason
+    {
+        get => field ?? Peer?.UnsupportedReason;
+        init;
+    }
 
     /// <summary>Gets a value indicating whether each run gets a new instance, which is not preloaded.</summary>
     public bool StopsAfterEachRun { get; init; }

@@ -19,8 +19,12 @@ internal enum Verdict
 /// <summary>Evaluates and formats the rows of a benchmark.</summary>
 internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric, List<Sample>> samples, string conditions)
 {
-    /// <summary>Gets a description of the benchmark conditions: the command, the Git commit and the machine.</summary>
-    public string Conditions => conditions;
+    /// <summary>Gets a description of the benchmark conditions: the command, the commit, the machine and the peers.</summary>
+    public string Conditions =>
+        Peers.Count == 0 ? conditions : $"{conditions}\nCompared with {string.Join(", ", Peers.Keys.Select(Describe))}.";
+
+    /// <summary>Gets the version of each other product that was measured.</summary>
+    public IReadOnlyDictionary<ExternalProgram, string> Peers { get; init; } = new Dictionary<ExternalProgram, string>();
 
     public IReadOnlyList<Row> Rows => rows;
 
@@ -33,6 +37,9 @@ internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric
 
     /// <summary>Returns the median and range of a quantity, or null if it was not measured or a run was invalid.</summary>
     public Spread? Summarize(Series series) => GetValues(series) is { } values ? Spread.FromValues(values) : null;
+
+    /// <summary>Returns the name of another product, followed by its version if it was measured.</summary>
+    public string Describe(ExternalProgram peer) => $"{peer.Product} {Peers.GetValueOrDefault(peer)}".TrimEnd();
 
     public Verdict Judge(Row row)
     {

@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.Numerics;
 using Firecloud.Bench.Load;
 using static System.FormattableString;
+using ProgramVersion = Firecloud.TestSupport.Processes.ProgramVersion;
 using SetupException = Firecloud.TestSupport.Processes.SetupException;
 
 namespace Firecloud.Bench.Runner;
@@ -59,15 +60,25 @@ internal static class SuiteCommand
     {
         var rows = suite.SelectRows(plan, only);
         var conditions = DescribeConditions(suite, plan);
+        var peers = await ReadPeerVersionsAsync(rows);
         await using var stores = new StoreManager(suite.PausesIdleStores);
         var samples = await new MetricRunner(stores, plan).RunAsync(rows.SelectMany(row => row.Metrics), stop);
-        var report = new Report(rows, samples, conditions);
+        var report = new Report(rows, samples, conditions) { Peers = peers };
         if (suite.CreateDetails is not null)
             Console.Write($"\n{suite.CreateDetails(report).ToText()}");
-        Console.WriteLine($"\n{report.ToTable().ToText()}\n{report.Summary}\n{conditions}");
+        Console.WriteLine($"\n{report.ToTable().ToText()}\n{report.Summary}\n{report.Conditions}");
         if (Environment.GetEnvironmentVariable("FIRECLOUD_PUBLISH") == "1") // Set by scripts/bench.sh publish.
             suite.Publish?.Invoke(report);
         return report.HasPassed ? 0 : 1;
+    }
+
+    private static async Task<Dictionary<ExternalProgram, string>> ReadPeerVersionsAsync(Row[] rows)
+    {
+        var metrics = rows.SelectMany(row => row.Metrics).Where(metric => metric.UnsupportedReason is null);
+        var versions = new Dictionary<ExternalProgram, string>();
+        foreach (var peer in metrics.Select(metric => metric.Contender.Cluster.Peer).OfType<ExternalProgram>().Distinct())
+            versions.Add(peer, await ProgramVersion.ReadAsync(peer.Name));
+        return versions;
     }
 
     private static string DescribeConditions(Suite suite, Plan plan)

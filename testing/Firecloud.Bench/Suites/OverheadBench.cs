@@ -49,7 +49,7 @@ internal static class OverheadBench
     {
         var etcd = new Contender("etcd, four members", async stores => await EtcdServers.StartAsync(stores.CreateDirectory(), 4))
         {
-            UnsupportedReason = Contenders.Etcd.UnsupportedReason,
+            Peer = ExternalProgram.Etcd,
         };
         return Row.Ratio("idle", IdleCpu(Contenders.Disk.AllNodes), IdleCpu(etcd), CpuUsage);
     }

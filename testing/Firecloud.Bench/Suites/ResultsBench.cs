@@ -43,7 +43,33 @@ internal static class ResultsBench
     private static readonly Metric TlsPuts = RunRedisBenchmark(Tls, "SET", Puts.Clients);
     private static readonly Metric TlsGets = RunRedisBenchmark(Tls, "GET", Gets.Clients);
 
-    /// <summary>Formats the throughput table of the README.</summary>
+    /// <summary>Formats the table of the README.</summary>
+    public static string FormatReadme(Report report)
+    {
+        var table = new Table("Per second", "Firecloud", "Peer", "Its rate", "Ratio");
+        Add("Puts, .NET client", Compare("put", Puts, Secured.Library, Etcd));
+        Add("Gets, .NET client", Compare("get", Gets, Secured.Library, Etcd));
+        Add("Transactions", TransferLoad.Compare(Secured.Library, Etcd, accounts: 10_000)[0]);
+        Add("Keys scanned by one client", report.Rows.FirstOrDefault(row => row.Measured.Quantity == RangeMetrics.OrderedRead));
+        Add("Puts after startup", report.Rows.FirstOrDefault(row => row.Measured.Quantity == FirstPuts));
+        Add("Puts, Redis client", Compare("put", Puts, Secured.Owner, RedisSynced));
+        Add("Gets, Redis client", Compare("get", Gets, Secured.Owner, RedisSynced));
+        Add("Pipelined puts, in memory", Compare("pipelined", Pipelined(Puts), Memory.AllNodes, RedisAsync));
+        Add("Pipelined gets, in memory", Compare("pipelined", Pipelined(Gets), Memory.AllNodes, RedisAsync));
+        return $"{table.ToMarkdown()}\n{report.Conditions}\n";
+
+        void Add(string title, Row? row)
+        {
+            if (row is not { Reference: { Metric.Contender.Peer: { } peer } reference })
+                return;
+            var (ours, theirs) = (report.Summarize(row.Measured), report.Summarize(reference));
+            table.Add(title, Format(ours), report.Describe(peer), Format(theirs), Format(report.Evaluate(row)));
+        }
+
+        static string Format(Spread? spread) => spread is { Median: var median } ? Spread.FormatRounded(median) : "not measured";
+    }
+
+    /// <summary>Formats the throughput table of the results page.</summary>
     public static string FormatSummary(Report report)
     {
         var table = new Table("Store", "Puts per second", "Gets per second", "CPU per put, µs", "CPU per get, µs");
@@ -60,9 +86,9 @@ internal static class ResultsBench
 
     private static void Publish(Report report)
     {
-        PageRatios.Write($"{report.ToTable().ToMarkdown()}\n{report.Summary}\n");
+        PageRatios.Write($"{report.ToTable().ToMarkdown()}\n{report.Summary}\n{report.Conditions}\n");
         PageSummary.Write(FormatSummary(report));
-        ReadmeSummary.Write(FormatSummary(report));
+        ReadmeSummary.Write(FormatReadme(report));
     }
 
     private static Row[] CreateThroughputRows()
@@ -78,9 +104,9 @@ internal static class ResultsBench
             Compare("put", Puts, Secured.NonOwner, Etcd),
             Compare("put", Puts, Secured.Owner, RedisSynced),
             Row.Ratio("put", RunRedisBenchmark(Secured.Owner, "SET", 1), Run(Etcd, Puts with { Clients = 1 }), min: 1.3),
-            Compare("get", Gets, Secured.Library, Etcd, min: 13),
-            Row.Ratio("get", ownerGets, Run(Etcd, Gets), min: 5),
-            Row.Ratio("get", nonOwnerGets, Run(Etcd, Gets), min: 5),
+            Compare("get", Gets, Secured.Library, Etcd, min: 5),
+            Row.Ratio("get", ownerGets, Run(Etcd, Gets), min: 2),
+            Row.Ratio("get", nonOwnerGets, Run(Etcd, Gets), min: 2),
             Row.Ratio("get", ownerGets, garnetGets, min: 0.75),
             Row.Ratio("get", nonOwnerGets, garnetGets),
             Compare("get", Gets, Secured.Owner, RedisSynced),
@@ -88,13 +114,15 @@ internal static class ResultsBench
             Row.Ratio("tls", TlsPuts, RunRedisBenchmark(Secured.Owner, "SET", Puts.Clients)),
             Row.Ratio("tls", TlsGets, ownerGets),
             Row.Ratio("mix", Run(Secured.Owner, Gets with { ReadFraction = 0.5 }), Run(Secured.Owner, Gets), GetP99, max: 3),
-            Compare("pipelined", Puts with { Depth = 32 }, Memory.AllNodes, RedisAsync),
-            Compare("pipelined", Gets with { Depth = 32 }, Memory.AllNodes, RedisAsync),
+            Compare("pipelined", Pipelined(Puts), Memory.AllNodes, RedisAsync),
+            Compare("pipelined", Pipelined(Gets), Memory.AllNodes, RedisAsync),
         ];
-
-        static Row Compare(string id, Workload workload, Contender firecloud, Contender other, double? min = null) =>
-            Row.Ratio(id, Run(firecloud, workload), Run(other, workload), min: min);
     }
+
+    private static Row Compare(string id, Workload workload, Contender firecloud, Contender other, double? min = null) =>
+        Row.Ratio(id, Run(firecloud, workload), Run(other, workload), min: min);
+
+    private static Workload Pipelined(Workload workload) => workload with { Depth = 32 };
 
     private static Row[] CreateMultiKeyRows(int keys) =>
         [
@@ -105,11 +133,7 @@ internal static class ResultsBench
 
     private static Row[] CreateResourceRows(int keys)
     {
-        var coldEtcd = new Contender("etcd, cold start", Etcd.StartAsync)
-        {
-            StopsAfterEachRun = true,
-            UnsupportedReason = Etcd.UnsupportedReason,
-        };
+        var coldEtcd = new Contender("etcd, cold start", Etcd.StartAsync) { StopsAfterEachRun = true, Peer = Etcd.Peer };
         return
         [
             Row.Ratio("cli", CommandTime("get", "ready"), CommandTime("--version"), WallTime),

@@ -96,6 +96,10 @@ internal sealed record ScenarioResult
     [JsonIgnore]
     public string Name => $"{Store} {Members}";
 
+    /// <summary>Gets the longest gap in the service of any client, during a fault or after healing.</summary>
+    [JsonIgnore]
+    public (double Ms, string Client)? LongestGap => Worst(c => Math.Max(c.FaultGapMs ?? 0, c.HealedGapMs ?? 0));
+
     /// <summary>Gets the correctness failures, such as a non-linearizable history or a node that did not recover.</summary>
     [JsonIgnore]
     public IReadOnlyList<string> Failures =>

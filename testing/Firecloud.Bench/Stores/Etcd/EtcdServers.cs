@@ -5,6 +5,7 @@ using Firecloud.Bench.Load;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
+using Grpc.Core;
 using Grpc.Net.Client;
 
 namespace Firecloud.Bench.Stores.Etcd;
@@ -17,7 +18,7 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
     // The storage quota is 32 GiB, because millions of keys or large values exceed the default of 2 GiB.
     public static readonly string[] Flags = ["--logger=zap", "--log-level=error", "--quota-backend-bytes=34359738368"];
 
-    private const int MaxChannels = 12;
+    private const int SharedChannels = 4;
 
     private readonly List<ServerProcess> _servers = [];
     private readonly List<GrpcChannel> _channels = [];
@@ -62,20 +63,9 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
             string.Create(CultureInfo.InvariantCulture, $"http://{network?.Slot.Address(member) ?? "127.0.0.1"}:{port}");
     }
 
-    /// <summary>
-    /// Creates connections that share at most twelve gRPC channels. Each channel is one TCP connection, and the channels are
-    /// distributed over the members.
-    /// </summary>
-    public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
-    {
-        var channels = Math.Min(connections, MaxChannels);
-        OpenChannels(channels);
-        return Task.FromResult<IReadOnlyList<IConnection>>([
-            .. Enumerable
-                .Range(0, connections)
-                .Select(i => new EtcdConnection(_channels[i % channels].CreateCallInvoker(), data)),
-        ]);
-    }
+    /// <summary>Creates connections that share a few gRPC channels to the leader.</summary>
+    public async Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
+        [.. (await ConnectToLeaderAsync(connections)).Select(invoker => new EtcdConnection(invoker, data))];
 
     /// <summary>Connects to the current leader, which serves linearizable reads with the fewest messages.</summary>
     public async Task<IRangeClient> ConnectRangesAsync() =>
@@ -94,16 +84,8 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
         ];
     }
 
-    public async Task<IReadOnlyList<ITransferClient>> ConnectTransfersAsync(int clients)
-    {
-        await ConnectAsync(clients, PrefixedKeys.Data);
-        return
-        [
-            .. Enumerable
-                .Range(0, clients)
-                .Select(i => new EtcdTransferClient(_channels[i % _channels.Count].CreateCallInvoker())),
-        ];
-    }
+    public async Task<IReadOnlyList<ITransferClient>> ConnectTransfersAsync(int clients) =>
+        [.. (await ConnectToLeaderAsync(clients)).Select(invoker => new EtcdTransferClient(invoker))];
 
     public async ValueTask DisposeAsync()
     {
@@ -111,6 +93,16 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
             channel.Dispose();
         foreach (var server in _servers)
             await server.DisposeAsync();
+    }
+
+    // Firecloud's clients use the owner, so etcd's clients use the leader. A follower would add a round trip to each request.
+    private async Task<IEnumerable<CallInvoker>> ConnectToLeaderAsync(int clients)
+    {
+        var leader = await FindMemberAsync(leader: true);
+        OpenChannels(SharedChannels * _members.Length);
+        return Enumerable
+            .Range(0, clients)
+            .Select(i => _channels[leader + (i % SharedChannels * _members.Length)].CreateCallInvoker());
     }
 
     private async Task<int> FindMemberAsync(bool leader)
@@ -122,7 +114,7 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
             if (status.Leader != 0 && (status.Leader == status.Header.MemberId) == leader)
                 return i;
         }
-        throw new SetupException("etcd has no leader. Run the benchmark again on an idle machine.");
+        throw new InvalidOperationException("etcd has no leader. Run the benchmark again on an idle machine.");
     }
 
     // A channel opens its TCP connection on first use.
