@@ -149,18 +149,23 @@ install_packages() {
 
 # install_from_conda DIRECTORY PACKAGE...
 install_from_conda() {
-    micromamba create -q -y -p "$1" -c conda-forge "${@:2}" < /dev/null > "$results/conda" 2>&1 && return
+    # "create" would replace the packages of an earlier run.
+    local action=create
+    if [[ -d "$1/conda-meta" ]]; then action=install; fi
+    micromamba "$action" -q -y -p "$1" -c conda-forge "${@:2}" < /dev/null > "$results/conda" 2>&1 && return
     tail -n 3 "$results/conda"
     print_line "micromamba could not install these packages, so the tests that need them will be skipped: ${*:2}"
 }
 
-# Debian has no packages of Helm and of the Kubernetes servers, so they come from conda-forge.
-install_kubernetes_tools() {
+# Debian lacks Helm, the Kubernetes servers and SeaweedFS, and its restic is old, so they come from conda-forge.
+install_conda_tools() {
     local packages=()
     command -v helm > /dev/null || packages+=(kubernetes-helm)
     if [[ "$suite" == soak ]] && ! command -v kube-scheduler > /dev/null; then
         packages+=(kubernetes-helm kubernetes-server kubernetes-client)
     fi
+    command -v restic > /dev/null || packages+=(restic)
+    command -v weed > /dev/null || packages+=(seaweedfs)
     if ((${#packages[@]} == 0)); then return; fi
     install_from_conda "$tools" "${packages[@]}"
 }
@@ -274,7 +279,7 @@ tools="$root/.firecloud/tools"
 export PATH="$PATH:$tools/bin"
 if [[ -n "$install" ]]; then
     install_packages
-    install_kubernetes_tools
+    install_conda_tools
     if [[ "$suite" == soak ]]; then install_python_packages; fi
 fi &
 installer=$!

@@ -8,6 +8,7 @@ using Firecloud.Protocol.Ranges;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Access;
 
@@ -27,6 +28,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     /// Gets the caller's access restrictions, which its client library checks before a transaction locks any key.
     /// </summary>
     public ClientRights Rights => new(Principal.Level == AccessLevel.Read, Principal.Prefixes);
+
+    // Null unless the caller is a backup user.
+    private BackupRights? Backup { get; init; }
 
     /// <summary>Formats a requester's verified IP address and its port for the audit log.</summary>
     public static string DescribeAddress(ActorSystem system, Requester requester) =>
@@ -59,7 +63,10 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         if (access.ForPeer(peer) is not { } principal)
             return null;
         var name = access.HasSecret ? principal.Name : peer?.SourceAddress ?? principal.Name;
-        return new Caller(principal, new Requester(address, name, IsTrusted: peer is { Client: null }));
+        return new Caller(principal, new Requester(address, name, IsTrusted: peer is { Client: null }))
+        {
+            Backup = principal.IsBackupUser ? new BackupRights(node.Configuration.Shards, node.Time.UnixMs()) : null,
+        };
     }
 
     /// <summary>Returns the reason why the caller may not perform an action, or null if it may.</summary>
@@ -85,18 +92,20 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     /// the name of a lock, the collection key of a B-tree page, and each key that a transaction's commit record writes. The
     /// commit record's own key is not checked, because other clients cannot guess it.
     /// </summary>
-    public string? GetDenial(Request request) =>
-        GetDenial(
-            request.Operation.RequiresAdmin || request.Key == LastBackup.Key ? AccessLevel.Admin
-                : request.Operation is { IsRead: true, SettlesKey: false } && !TransactionKeys.IsSlot(request.Key.Span)
-                    ? AccessLevel.Read
-                : TransactionKeys.IsBackupList(request.Key) ? AccessLevel.Admin
-                : AccessLevel.Write,
+    public string? GetDenial(Request request)
+    {
+        if (Backup is not null && BackupRights.IsBackupKey(request.Key))
+            return Backup.GetDenial(request.Key, request.Operation);
+        var required = GetRequiredLevel(request);
+        if (required == AccessLevel.Admin && BackupRights.IsBackupKey(request.Key) && !Principal.MayBackUp)
+            return DescribeBackupDenial();
+        var checkedKey =
             Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null
-                : PageKeys.Contains(request.Key.Span)
-                    ? DatabaseKeys.TrimPrefix(PageKeys.GetCollectionKey(request.Key.Span)).ToArray()
-                : GetKeyOrLockName(request.Key.Bytes)
-        ) ?? (FindForbiddenKey(request) is { } key ? DescribeKeyDenial(GetKeyOrLockName(key)) : null);
+            : PageKeys.Contains(request.Key.Span) ? DatabaseKeys.TrimPrefix(PageKeys.GetCollectionKey(request.Key.Span)).ToArray()
+            : GetKeyOrLockName(request.Key.Bytes);
+        return GetDenial(required, checkedKey)
+            ?? (FindForbiddenKey(request) is { } key ? DescribeKeyDenial(GetKeyOrLockName(key)) : null);
+    }
 
     /// <summary>Returns the first key of an atomic read or a commit that is outside the caller's prefixes, or null.</summary>
     /// <remarks>Nodes apply the writes of a commit with full rights, so a forged commit could change other users' keys.</remarks>
@@ -147,6 +156,16 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         request = request with { Filter = filter };
         return null;
     }
+
+    private static AccessLevel GetRequiredLevel(Request request) =>
+        request.Operation.RequiresAdmin || request.Key == LastBackup.Key ? AccessLevel.Admin
+        : request.Operation is { IsRead: true, SettlesKey: false } && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
+        : TransactionKeys.IsBackupList(request.Key) ? AccessLevel.Admin
+        : AccessLevel.Write;
+
+    private string DescribeBackupDenial() =>
+        $"Permission denied: user {Principal.Name} may not take backups. Use the members' secret (--secret-file), or the client "
+        + "secret of a user that has backup rights in firecloud.security.users on every node.";
 
     private static byte[] GetKeyOrLockName(byte[] key) =>
         LockNames.IsLockKey(key) ? KeyNames.Get(key).ToArray() : DatabaseKeys.ToName(key);

@@ -11,6 +11,7 @@ internal enum ClientService
     Coordinator,
     Master,
     Ranges,
+    Replica,
     Watch,
 }
 
@@ -26,7 +27,7 @@ internal static class ClientFrames
     // A status request has a few bytes, but the node builds and encodes its whole status for the response.
     private const int BytesPerStatus = 32 << 10;
 
-    /// <summary>Returns the actor that serves a kind of message, or null if clients may not send it.</summary>
+    /// <summary>Returns the actor that serves a kind of message, or null if ordinary clients may not send it.</summary>
     public static ClientService? GetService(MessageKind kind) =>
         kind switch
         {

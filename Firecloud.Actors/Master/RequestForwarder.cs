@@ -32,9 +32,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
     {
         var client = caller.Requester.Principal ?? caller.Principal.Name;
         var kind = Codec.PeekKind(request.Request);
-        var isAllowed =
-            kind == MessageKind.StatusRequest
-            || (kind == MessageKind.SnapshotRequest && caller.Principal.Level == AccessLevel.Admin);
+        var isAllowed = kind == MessageKind.StatusRequest || (kind == MessageKind.SnapshotRequest && caller.Principal.MayBackUp);
         if (!isAllowed || !node.TryDecode(new Frame(request.Request), isFromClient: !caller.IsMember, out var message))
         {
             if (!isAllowed)

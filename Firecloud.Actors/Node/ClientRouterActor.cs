@@ -5,6 +5,7 @@
 //   ConfigurationRequest           a client or another cell  the frame to MasterActor
 //   StatusRequest, ForwardRequest  a client or a member      the frame to MasterActor
 //   RangeRequest                   a client                  the frame to RangeActor
+//   SnapshotRequest                a backup user             the frame to ReplicaActor
 //   WatchRequest                   a client                  the frame to WatchActor
 using Akka.Actor;
 using Firecloud.Actors.Access;
@@ -26,6 +27,7 @@ internal sealed class ClientRouterActor(
     IActorRef coordinator,
     IActorRef master,
     IActorRef ranges,
+    IActorRef replica,
     IActorRef watch,
     NodeContext node
 ) : UntypedActor
@@ -45,7 +47,7 @@ internal sealed class ClientRouterActor(
     protected override void OnReceive(object message)
     {
         var peer = _peers.Find(Sender.Path.Address);
-        if (message is not Frame frame || ClientFrames.GetService(Codec.PeekKind(frame.Bytes.Span)) is not { } service)
+        if (message is not Frame frame || GetService(Codec.PeekKind(frame.Bytes.Span), peer) is not { } service)
         {
             node.Counters.CountBadFrame();
             if (node.Settings.Access.HasSecret && peer is not { Client: null })
@@ -59,12 +61,19 @@ internal sealed class ClientRouterActor(
             GetActor(service).Forward(frame);
     }
 
+    // The rights for a snapshot are checked here too, so that no other client can fill the replica's mailbox.
+    private ClientService? GetService(MessageKind kind, PeerIdentity? peer) =>
+        kind == MessageKind.SnapshotRequest && node.Settings.Access.ForPeer(peer) is { IsBackupUser: true }
+            ? ClientService.Replica
+            : ClientFrames.GetService(kind);
+
     private IActorRef GetActor(ClientService service) =>
         service switch
         {
             ClientService.Coordinator => coordinator,
             ClientService.Master => master,
             ClientService.Ranges => ranges,
+            ClientService.Replica => replica,
             _ => watch,
         };
 }

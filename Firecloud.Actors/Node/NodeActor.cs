@@ -151,7 +151,7 @@ internal sealed class NodeActor : UntypedActor
         var pubSub = Context.ActorOf(Props.Create(() => new PubSubActor(_node)), PubSubActor.Name);
         var clients = Context.ActorOf(
             Props
-                .Create(() => new ClientRouterActor(coordinator, master, ranges, watch, _node))
+                .Create(() => new ClientRouterActor(coordinator, master, ranges, replica, watch, _node))
                 .WithDispatcher(FrameFastPath.InlineDispatcherId),
             ActorNames.Clients
         );

@@ -1,7 +1,6 @@
 using Akka.Actor;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
-using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
@@ -39,7 +38,7 @@ internal sealed class TransferAuthorizer(
     private bool TrySnapshot(SnapshotRequest request, IActorRef backup, Frame frame)
     {
         var node = getNode();
-        if (Caller.Identify(node, system, backup, frame)?.Principal.Level != AccessLevel.Admin)
+        if (Caller.Identify(node, system, backup, frame) is not { Principal.MayBackUp: true })
             return false;
         // Check the cluster ID. If this address once belonged to another cluster, that cluster's backups may still contact it.
         if (request.ClusterId == node.Configuration.GetClusterId(node.ClusterId))

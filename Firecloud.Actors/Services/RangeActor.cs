@@ -147,7 +147,9 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     private void OnClientRequest(RangeRequest request, Caller caller, long now)
     {
         var replyTo = new ReplyTarget(Sender);
-        var needsAdmin = request.ReadsReservedKeys || request.WithStatistics || !request.MissingShards.IsEmpty;
+        // A backup reads the statistics of some shards to find the cells that are unavailable.
+        var needsBackupRights = request.WithStatistics || !request.MissingShards.IsEmpty;
+        var needsAdmin = request.ReadsReservedKeys || (needsBackupRights && !caller.Principal.MayBackUp);
         var scope =
             request.ReadsReservedKeys ? RangeScope.Reserved
             : request.InAllDatabases ? RangeScope.ForAllDatabases(caller.Principal.Prefixes)

@@ -52,6 +52,12 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     /// <summary>True if the client may run Lua scripts. A script's commands run with the client's own rights.</summary>
     public bool MayRunScripts { get; init; } = true;
 
+    /// <inheritdoc cref="UserSettings.IsBackupUser"/>
+    public bool IsBackupUser { get; init; }
+
+    /// <summary>Gets a value indicating whether the client may take snapshots of all keys.</summary>
+    public bool MayBackUp => IsBackupUser || Level == AccessLevel.Admin;
+
     /// <inheritdoc cref="UserSettings.IsUnordered"/>
     public bool IsUnordered { get; init; }
 
@@ -69,6 +75,7 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
         {
             MayRunScripts = user.MayRunScripts,
             IsUnordered = user.IsUnordered,
+            IsBackupUser = user.IsBackupUser,
         };
 
     /// <summary>Returns true if a scan or a notification may reveal the key to this principal.</summary>

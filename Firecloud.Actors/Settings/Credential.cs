@@ -46,7 +46,7 @@ internal sealed class Credential
     /// <summary>Removes all rights immediately. Connections that use this credential are closed in the background.</summary>
     public void Revoke()
     {
-        _user = _user with { Level = AccessLevel.None };
+        _user = _user with { Level = AccessLevel.None, IsBackupUser = false };
         _ = _revocation.CancelAsync();
     }
 }

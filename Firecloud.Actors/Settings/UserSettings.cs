@@ -24,6 +24,9 @@ internal sealed record UserSettings(
     /// <summary>Gets a value indicating whether the user's pipelined Redis commands may take effect in any order.</summary>
     public bool IsUnordered { get; init; }
 
+    /// <summary>Gets a value indicating whether the user may take backups, although its level is only Read.</summary>
+    public bool IsBackupUser { get; init; }
+
     /// <summary>Reads the <c>users</c> list.</summary>
     /// <exception cref="ConfigurationException">
     /// An entry is invalid. The message gives only its position, because any field of such an entry may be a hash or a password.
@@ -83,17 +86,21 @@ internal sealed record UserSettings(
         var level = levelName switch
         {
             "status" => AccessLevel.Status,
-            "read" => AccessLevel.Read,
+            "read" or "backup" => AccessLevel.Read,
             "write" => AccessLevel.Write,
             "admin" => AccessLevel.Admin,
             _ => throw invalid(
-                "the third field is not a valid access level. Use status, read, write or admin, optionally followed by /no-scripts or /unordered."
+                "the third field is not a valid access level. Use status, read, backup, write or admin, optionally followed by /no-scripts or /unordered."
             ),
         };
+        var isBackupUser = levelName == "backup";
+        if (isBackupUser && prefixes.Length > 0)
+            throw invalid("a user with backup rights reads all keys, so it cannot have prefixes. Remove them.");
         return new UserSettings(name, passwords, level, prefixes)
         {
             MayRunScripts = !options.Contains("no-scripts"),
             IsUnordered = options.Contains("unordered"),
+            IsBackupUser = isBackupUser,
         };
     }
 }

@@ -63,7 +63,10 @@ internal sealed class UserTable
     }
 
     private static string Describe(UserSettings user) =>
-        $"{user.Name} {user.Level} {user.MayRunScripts} {user.IsUnordered} {JoinSorted(user.Passwords.Select(hash => hash.Salt))} {JoinSorted(user.Prefixes)}\n";
+        $"{user.Name} {DescribeLevel(user)} {user.MayRunScripts} {user.IsUnordered} {JoinSorted(user.Passwords.Select(hash => hash.Salt))} {JoinSorted(user.Prefixes)}\n";
+
+    // Members compare a hash of the descriptions, so that of any other user must be the same as in older versions.
+    private static string DescribeLevel(UserSettings user) => user.IsBackupUser ? "Backup" : $"{user.Level}";
 
     private static string JoinSorted(IEnumerable<string> items) => string.Join(' ', items.Order(StringComparer.Ordinal));
 }

@@ -10,13 +10,10 @@ namespace Firecloud.Host.Backup;
 /// Registers a backup in each shard's list of running backups, and removes these entries on disposal. While a shard has such an
 /// entry, the B-tree pages of its large collections are not garbage-collected.
 /// </summary>
-/// <param name="client">A client that has admin rights.</param>
+/// <param name="client">A client that has admin or backup rights.</param>
 /// <param name="shards">The shards that the backup saves.</param>
 internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<int> shards) : IAsyncDisposable
 {
-    /// <summary>How long a backup registration stays valid after its last renewal, in milliseconds.</summary>
-    public const long LifetimeMs = 120_000;
-
     private const int MaxConcurrentShards = 256;
 
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
@@ -112,7 +109,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
             Change = UpdateChange.Set,
             Expiry = ExpiryRule.At,
         };
-        return Operation.FromUpdate(update, value).WithExpiryOf(0, LifetimeMs) with { ExpectedVersion = expected };
+        return Operation.FromUpdate(update, value).WithExpiryOf(0, RunningBackup.LifetimeMs) with { ExpectedVersion = expected };
     }
 
     private void Add(int index, List<RunningBackup> backups)
@@ -122,7 +119,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
     }
 
     private RunningBackup CreateEntry(int attempt) =>
-        new(Id, client.Time.UnixMs() + LifetimeMs, attempt) { IsRestore = IsRestore };
+        new(Id, client.Time.UnixMs() + RunningBackup.LifetimeMs, attempt) { IsRestore = IsRestore };
 
     private void Remove(List<RunningBackup> backups) => backups.RemoveAll(backup => backup.Id == Id);
 
@@ -132,7 +129,7 @@ internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<i
         {
             throw new FirecloudRefusedException(
                 "The backup's registration in the cluster has expired, because the nodes ran short of space or it was not "
-                    + $"renewed within {LifetimeMs / 1000} s. The backup could lack parts of collections, so no file was "
+                    + $"renewed within {RunningBackup.LifetimeMs / 1000} s. The backup could lack parts of collections, so no file was "
                     + "written. Check the free space, and run it again. If backups run on several machines at once, check that "
                     + "their clocks agree."
             );

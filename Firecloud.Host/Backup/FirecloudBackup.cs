@@ -8,8 +8,8 @@ namespace Firecloud.Host.Backup;
 
 /// <summary>Backs up all keys of a running cluster to a file, and restores a backup to a cluster.</summary>
 /// <remarks>
-/// If the cluster uses secrets, the client must be configured with the members' secret. Other clients can continue to read and
-/// write during a backup or restore.
+/// If the cluster uses secrets, the client needs the members' secret, or for a backup that of a backup user. Other clients can
+/// continue to read and write during a backup or restore.
 /// </remarks>
 internal static class FirecloudBackup
 {
@@ -33,8 +33,8 @@ internal static class FirecloudBackup
     /// <param name="cancellationToken">A token that cancels the backup. A cancelled backup leaves no file behind.</param>
     /// <exception cref="BackupFileException">The backup file already exists or cannot be written.</exception>
     /// <exception cref="FirecloudException">
-    /// No quorum of members responded, the client lacks the members' secret, or the backup was suspended for two minutes. No file
-    /// is left behind.
+    /// No quorum of members responded, the client may not take backups, or the backup was suspended for two minutes. No file is
+    /// left behind.
     /// </exception>
     /// <exception cref="OperationCanceledException">The backup was cancelled.</exception>
     public static async Task<BackupSummary> BackupAsync(
@@ -216,6 +216,13 @@ internal static class FirecloudBackup
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         CheckLimits(summary, cluster);
         // Check for admin rights before writing anything, because counting the keys at the end of the restore requires them.
+        if (cluster.IsReadOnly)
+        {
+            throw new FirecloudRefusedException(
+                RefusalReason.PermissionDenied,
+                "A restore requires the members' secret (--secret-file). Nothing was written."
+            );
+        }
         await new RangeScanReader(client).GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
         var savedEpoch = Math.Max(summary.HighestEpoch, summary.Header.Epoch);
         var restored = 0L;

@@ -10,7 +10,7 @@ using Firecloud.Protocol.Wire;
 namespace Firecloud.Host.Backup;
 
 /// <summary>Reads a point-in-time snapshot of all keys by running a <see cref="ClusterSnapshot"/> state machine.</summary>
-/// <param name="client">A client that has admin rights.</param>
+/// <param name="client">A client that has admin or backup rights.</param>
 /// <param name="missing">The shards to omit.</param>
 /// <param name="stop">A token that cancels the read.</param>
 internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, CancellationToken stop)
@@ -22,6 +22,7 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
     private static readonly TimeSpan GetTimeout = TimeSpan.FromSeconds(5);
 
     private ulong _clusterId;
+    private string _receiver = ActorNames.Replica;
 
     /// <summary>Gets the highest epoch of any cell in the snapshot.</summary>
     public uint HighestEpoch { get; private set; }
@@ -39,6 +40,8 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
         {
             var cluster = await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
             _clusterId = cluster.ClusterId;
+            // The secret of a backup user reaches the replica only through the client router.
+            _receiver = cluster.IsReadOnly ? ActorNames.Clients : ActorNames.Replica;
             var snapshot = new ClusterSnapshot((ulong)Random.Shared.NextInt64(), cluster.Configuration, missing);
             try
             {
@@ -55,7 +58,8 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
             {
                 throw new FirecloudRefusedException(
                     $"No backup was written. {snapshot.Failure} Check with 'firecloud status' that the members are voting, and "
-                        + $"finish any upgrade first. At most {SnapshotServer.MaxSnapshots} backups can run at once, including "
+                        + $"finish any upgrade first. A backup user needs its secret and its rights on every node. "
+                        + $"At most {SnapshotServer.MaxSnapshots} backups can run at once, including "
                         + $"those that were killed in the last {SnapshotServer.LifetimeMs / 1000} s."
                 );
             }
@@ -125,7 +129,7 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
             {
                 var response = client.Nodes.RequestAsync(
                     $"{member}",
-                    ActorNames.Replica,
+                    _receiver,
                     round.Request with
                     {
                         ClusterId = _clusterId,

@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Help;
 using System.Globalization;
 using System.Numerics;
+using Firecloud.Host.Commands.Backups;
 using Firecloud.Host.Commands.Data;
 using Firecloud.Host.Commands.Node;
 using Firecloud.Host.Options;
@@ -110,6 +111,8 @@ internal static class CommandLine
             throw new BadInputException(
                 "The command to run must follow -- as in: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS]."
             );
+        if (command.Name == BackupCommands.Name && operands.Count > 1)
+            throw new BadInputException($"Unexpected argument '{operands[1]}'. {BackupCommands.ProgramUsage}");
         if (i == args.Length - 1)
             throw new BadInputException(
                 "'--' marks the end of the options, but no argument follows it. To pass it as a key or value, specify '--' twice."

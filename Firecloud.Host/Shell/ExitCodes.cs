@@ -23,7 +23,7 @@ internal static class ExitCodes
     /// <summary>The node failed to start, for example because its port is in use.</summary>
     public const int CannotStart = 5;
 
-    /// <summary>The command completed, but its result could not be written to standard output.</summary>
+    /// <summary>The command completed, but its result could not be written to standard output or uploaded.</summary>
     public const int OutputFailed = 6;
 
     /// <summary>A restore completed, but kept existing keys that differ from the backup.</summary>
@@ -32,10 +32,10 @@ internal static class ExitCodes
     /// <summary>An unhandled exception occurred, which indicates a bug.</summary>
     public const int InternalError = 70;
 
-    /// <summary>The program passed to the lock command exists but cannot be executed.</summary>
+    /// <summary>The program passed to lock or backup exists but cannot be executed.</summary>
     public const int CannotExecute = 126;
 
-    /// <summary>The program passed to the lock command was not found.</summary>
+    /// <summary>The program passed to lock or backup was not found.</summary>
     public const int CommandNotFound = 127;
 
     /// <summary>

@@ -104,6 +104,12 @@ internal static class Libc
     [DllImport("libc"), DefaultDllImportSearchPaths(SearchPath)]
     public static extern int pipe2([Out] int[] descriptors, int flags);
 
+    [DllImport("libc"), DefaultDllImportSearchPaths(SearchPath)]
+    public static extern int dup2(int from, int to);
+
+    [DllImport("libc"), DefaultDllImportSearchPaths(SearchPath)]
+    public static extern nint lseek(int descriptor, nint offset, int origin);
+
     /// <summary>The C type <c>struct pollfd</c>.</summary>
     [StructLayout(LayoutKind.Sequential)]
     public record struct PollRequest(int Descriptor, short Requested, short Returned);

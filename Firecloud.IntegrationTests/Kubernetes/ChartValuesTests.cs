@@ -38,6 +38,21 @@ public sealed class ChartValuesTests
     }
 
     [ConditionalFact(Needs.Helm)]
+    public async Task Backup_job_with_restic_runs_the_commands_of_the_systemd_unit_without_the_member_secret()
+    {
+        var chart = await Chart.RenderAsync("--set=namedClientSecrets=true,backup.restic.secretName=restic");
+
+        var pod = chart.Find("CronJob")["spec"]!["jobTemplate"]!["spec"]!["template"]!["spec"]!;
+        var unit = File.ReadLines(Path.Combine(Chart.SourceDirectory, "..", "firecloud-backup.service"))
+            .Where(line => line.StartsWith("ExecStart=", StringComparison.Ordinal))
+            .Select(line => line.Split(' ', 2)[1]);
+        var steps = Chart.GetContainers(pod).Skip(1).Select(container => string.Join(' ', Chart.GetArguments(container)));
+        Assert.Equal(unit, steps.Select(step => step.Replace("/tools/", "", StringComparison.Ordinal)));
+        Assert.DoesNotContain("members", pod.ToJsonString(), StringComparison.Ordinal);
+        Assert.Empty(chart.FindAll("PersistentVolumeClaim"));
+    }
+
+    [ConditionalFact(Needs.Helm)]
     public async Task Network_policy_opens_each_port_only_to_selected_pods()
     {
         var chart = await Chart.RenderAsync();

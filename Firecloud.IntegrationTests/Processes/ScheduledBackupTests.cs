@@ -1,16 +1,17 @@
 using System.Globalization;
+using System.Security.Cryptography;
 using Firecloud.Client;
 using Firecloud.Host.Backup;
 using Firecloud.Host.Commands.Backups;
+using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Tests unattended backups: the systemd schedule, retention, streaming through pipes and the last-backup metric.
+/// Tests unattended backups: retention, streaming to pipes and programs, and the last-backup metric.
 /// </summary>
 [Trait("Category", "Extended")]
 public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InProcessNode>, IDisposable
@@ -20,32 +21,10 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
-    public async Task Systemd_unit_backs_up_repeatedly_and_keeps_seven_files()
+    public async Task Backup_to_a_directory_can_run_repeatedly_and_keeps_seven_files()
     {
-        await using var cluster = await InProcessCluster.StartAsync(
-            [1],
-            settings: $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]"
-        );
-        await RunAsync(0, $"umask 077; echo '{TestSecrets.Members}' > members");
-        await File.WriteAllTextAsync(
-            Path.Combine(_directory, "firecloud.conf"),
-            $"""
-            firecloud.node = 0
-            firecloud.members = ["{cluster.GetEndpoint(0)}"]
-            firecloud.votes = [1]
-            firecloud.security.secrets = ["file:{_directory}/members"]
-            """
-        );
-        var unit = ReadDeployFile("firecloud-backup.service")
-            .Split('\n')
-            .Select(line => line.Split('=', 2))
-            .ToLookup(p => p[0], p => p[^1]);
-        var command = unit["ExecStart"]
-            .Single()
-            .Replace("/opt/firecloud/firecloud", "firecloud", StringComparison.Ordinal)
-            .Replace($"/var/lib/{unit["StateDirectory"].Single()} ", "backups ", StringComparison.Ordinal)
-            .Replace("/etc/firecloud/", "", StringComparison.Ordinal);
-        await RunAsync(0, $"unset FIRECLOUD_NODES; {command}; {command}");
+        const string Backup = "firecloud backup backups --keep 7";
+        await RunAsync(0, $"{Backup}; {Backup}");
         var backups = Path.Combine(_directory, "backups");
         var first = Directory.GetFiles(backups);
         Assert.Equal(2, first.Length);
@@ -53,9 +32,46 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
         for (var day = 0; day < 7; day++)
             WriteBackup(day, clusterId, backups);
 
-        await RunAsync(0, $"unset FIRECLOUD_NODES; {command}");
+        await RunAsync(0, Backup);
         Assert.Equal(7, Directory.GetFiles(backups).Length);
         Assert.All(first, file => Assert.True(File.Exists(file)));
+    }
+
+    [Fact]
+    public async Task Backup_counts_only_if_its_program_reads_all_input_and_succeeds()
+    {
+        var before = await ReadBackupTimeAsync();
+        await RunAsync(6, "firecloud backup - -- sh -c 'cat > /dev/null; exit 1'");
+        await RunAsync(6, "firecloud backup - -- true");
+        await RunAsync(126, "touch plain; firecloud backup - -- ./plain");
+        await RunAsync(127, "firecloud backup - -- no-such-program");
+        await RunAsync(1, "firecloud backup - | { cat > /dev/null; false; }");
+        Assert.Equal(before, await ReadBackupTimeAsync());
+
+        await RunAsync(0, "firecloud backup - -- sh -c 'cat > saved'");
+        var saved = FirecloudBackup.Verify(Path.Combine(_directory, "saved"));
+        Assert.Equal(saved.Header.Begun.ToUnixTimeMilliseconds(), await ReadBackupTimeAsync());
+        Assert.Empty(Directory.GetDirectories(_directory, "firecloud-*"));
+    }
+
+    [Fact]
+    public async Task Terminated_backup_kills_a_program_that_hangs_and_does_not_count()
+    {
+        var before = await ReadBackupTimeAsync();
+        // The run ends only when no process has its output open.
+        await RunAsync(143, """firecloud backup - -- sh -c 'trap "" TERM; cat > /dev/null; kill $PPID; sleep 600'""");
+        Assert.Equal(before, await ReadBackupTimeAsync());
+    }
+
+    [Fact]
+    public async Task Program_reads_a_complete_backup_even_if_the_command_is_killed()
+    {
+        // The value is larger than the buffer of a pipe.
+        await node.Client.PutAsync("large", Convert.ToHexString(RandomNumberGenerator.GetBytes(200_000)));
+        await RunAsync(137, "firecloud backup - -- sh -c 'kill -KILL $PPID; cat > saved'");
+        await node.Client.DeleteAsync("large");
+        FirecloudBackup.Verify(Path.Combine(_directory, "saved"));
+        Assert.Empty(Directory.GetDirectories(_directory, "firecloud-*").SelectMany(Directory.GetFiles));
     }
 
     [Fact]
@@ -76,6 +92,8 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
         var truncated = await RunAsync(2, "head -c -1 saved | firecloud backup verify -");
         Assert.Contains("Standard input is corrupt", truncated.Errors, StringComparison.Ordinal);
         await node.Client.DeleteAsync("k");
+        await RunAsync(2, "head -c -1 saved | firecloud restore -");
+        Assert.Null(await node.Client.GetAsync("k"));
         await RunAsync(0, "cat saved | firecloud restore -");
         Assert.Equal("saved", (await node.Client.GetAsync("k"))!.Text);
         Assert.Empty(Directory.GetDirectories(_directory, "firecloud-*"));
@@ -146,7 +164,12 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
         return long.Parse(line!.Split(' ')[1], CultureInfo.InvariantCulture);
     }
 
-    private static string ReadDeployFile(string name) => File.ReadAllText(Path.Combine(Command.Root, "deploy", name));
+    private async Task<long> ReadBackupTimeAsync()
+    {
+        var result = await node.Client.RunAsync(LastBackup.Key.Bytes, Operation.Get, Polling.Timeout, default);
+        Assert.Equal(ResultKind.Done, result.Kind);
+        return LastBackup.DecodeUnixMs(result.Value);
+    }
 
     private BackupSummary WriteBackup(int day, ulong clusterId = 1, string? directory = null)
     {

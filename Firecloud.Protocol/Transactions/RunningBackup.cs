@@ -8,6 +8,9 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="Attempt">The number of the attempt that added the entry.</param>
 internal readonly record struct RunningBackup(Guid Id, long ExpiresAt, int Attempt = 0)
 {
+    /// <summary>How long an entry stays valid after its last renewal, in milliseconds.</summary>
+    public const long LifetimeMs = 120_000;
+
     private const byte State = 4;
     private const byte RestoreState = 5;
 

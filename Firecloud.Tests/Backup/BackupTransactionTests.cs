@@ -149,7 +149,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
         await using var registration = new BackupRegistration(Client, [0, 7]) { RenewalInterval = TimeSpan.FromMilliseconds(10) };
         await registration.StartAsync(default);
         var first = await Client.RunAsync(ListKey, Operation.Get with { ReturnsExpiry = true }, Timeout, default);
-        Assert.Equal(BackupRegistration.LifetimeMs, first.LeaseMs);
+        Assert.Equal(RunningBackup.LifetimeMs, first.LeaseMs);
 
         await Polling.UntilAsync(async () => await ReadEntryAsync() != RunningBackup.Decode(first.Value)[0]);
         Assert.Equal(registration.Id, (await ReadEntryAsync()).Id);

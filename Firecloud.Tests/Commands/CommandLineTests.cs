@@ -231,6 +231,13 @@ public sealed class CommandLineTests
     public void Parse_suggests_only_similar_commands_for_an_unknown_command(string text, string expected) =>
         Assert.EndsWith(expected, GetParseError(text.Split(' ')), StringComparison.Ordinal);
 
+    [Theory]
+    [InlineData("backup - restic", "-- COMMAND")]
+    [InlineData("backup directory -- restic", "-- COMMAND")]
+    [InlineData("backup - --partial -- restic", "partial backup")]
+    public void Parse_rejects_a_backup_program_in_the_wrong_position_or_for_a_partial_backup(string text, string expected) =>
+        Assert.Contains(expected, GetParseError(text.Split(' ')), StringComparison.Ordinal);
+
     [Fact]
     public void Parse_accepts_a_backup_directory_that_resembles_a_subcommand() =>
         Assert.Equal("verif", Parse("backup", "verif").GetValue<string>("DIR|FILE"));

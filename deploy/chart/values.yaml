@@ -21,6 +21,9 @@ image:
 # `firecloud new-password`, so that clients can log in to a restarted pod without delay.
 secretName: firecloud
 
+# If true, the nodes accept the client-secrets of users.conf instead of the secret that `firecloud client-secret` prints.
+namedClientSecrets: false
+
 tls:
   # If false, Redis and HTTP clients send their passwords and data unencrypted.
   enabled: true
@@ -71,12 +74,19 @@ backup:
   # If you change the interval, also change the alert FirecloudBackupTooOld.
   schedule: "0 3 * * *"
   keep: 7
-  # The volume needs space for the retained backups and two more.
+  restic:
+    # The Secret with restic's environment variables, such as RESTIC_REPOSITORY. See "Schedule backups" in
+    # docs/operations/kubernetes.md. With an empty string, the backups go unencrypted to a volume in the same Kubernetes cluster.
+    secretName: ""
+    # An image with cp and a statically linked /usr/bin/restic. An empty string selects one from Docker Hub.
+    image: ""
+  # Without restic, the volume needs space for the retained backups and two more.
   size: 100Gi
   className: ""
 
 restore:
-  # The name of a file on the backup volume. If it is set, an installation or upgrade runs a Job that restores the file.
+  # The ID of a restic snapshot or "latest", or without restic the name of a file on the backup volume. If it is set, an
+  # installation or upgrade runs a Job that restores the backup.
   file: ""
   # The options of `firecloud restore`, such as ["--prefix=jobs:", "--add-prefix=restored:"] or ["--resume"].
   options: []

@@ -8,12 +8,17 @@ using Firecloud.Host.Shell;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Host.Commands.Backups;
 
 /// <summary>Defines the <c>backup</c> command, and the steps that it shares with the other commands that copy keys.</summary>
 internal static class BackupCommands
 {
+    public const string Name = "backup";
+    public const string ProgramUsage =
+        "To pass the backup to a program, run: firecloud backup - [OPTIONS] -- COMMAND [ARGUMENTS].";
+
     // The source of a transfer may have changed since its keys were written, which makes them differ.
     private const string PartlyWritten =
         "Some keys may have been written. Run the command again, adding --resume for a restore, or --overwrite for a copy from or to Redis.";
@@ -41,17 +46,31 @@ internal static class BackupCommands
         {
             Description = "If a cell is unavailable, save the other cells and mark the file as partial.",
         };
-        var command = CreateCommand("backup", "Back up all keys of a running cluster to a file.", target, keep, partial);
+        var program = new Argument<string[]>("COMMAND")
+        {
+            Description =
+                "With the target -, a program that reads the backup from its standard input and stores it, specified after --. The backup counts only if the program succeeds.",
+            Arity = ArgumentArity.ZeroOrMore,
+        };
+        var command = CreateCommand(Name, "Back up all keys of a running cluster to a file or a program.", target, keep, partial);
+        command.Arguments.Add(program);
         command.Subcommands.Add(CreateVerifyCommand());
         command.Validators.Add(result =>
         {
+            var hasProgram = result.GetValue(program) is [_, ..];
             var error = (result.GetValue(target), result.GetValue(keep)) switch
             {
                 (null, _) => "Specify a directory, a file, or - for standard output.",
                 (_, < 1 and var count) => $"--keep {count} is out of range. Specify at least 1.",
-                (BackupStreams.Name, not null) => "--keep does not apply to standard output. Specify a directory.",
-                (BackupStreams.Name, _) when result.GetValue(Json) => "Standard output carries the backup. Omit --json.",
-                (BackupStreams.Name, _) when !Console.IsOutputRedirected =>
+                (not BackupStreams.Name, _) when hasProgram => ProgramUsage,
+                (BackupStreams.Name, not null) => "--keep does not apply to standard output or a program. Specify a directory.",
+                (BackupStreams.Name, _) when result.GetValue(Json) =>
+                    "Standard output carries the backup or the output of the program. Omit --json.",
+                _ when hasProgram && result.GetValue(partial) =>
+                    "A program would store a partial backup like a complete one. Save it to a directory instead.",
+                _ when hasProgram && !Platform.UsesLinuxApis =>
+                    "Passing a backup to a program requires Linux. Save it to a file.",
+                (BackupStreams.Name, _) when !hasProgram && !Console.IsOutputRedirected =>
                     "A backup is binary. Redirect standard output to a file or a pipe.",
                 _ => null,
             };
@@ -62,18 +81,15 @@ internal static class BackupCommands
             (parseResult, cancellationToken) => RunAsync(parseResult, modifiesCluster: false, async (client, progress) =>
                 {
                     var name = parseResult.GetValue(target)!;
-                    var summary = await BackUpAsync(
-                        client,
-                        name,
-                        parseResult.GetValue(keep),
-                        parseResult.GetValue(partial),
-                        progress,
-                        cancellationToken
-                    );
+                    var allowsPartial = parseResult.GetValue(partial);
+                    if (parseResult.GetValue(program) is [_, ..] commandLine)
+                        return await UploadAsync(client, commandLine, progress, cancellationToken);
+                    if (name == BackupStreams.Name)
+                        return await PrintAsync(client, allowsPartial, progress, cancellationToken);
+                    var count = parseResult.GetValue(keep);
+                    var summary = await BackUpAsync(client, name, count, allowsPartial, progress, cancellationToken);
                     return () =>
-                        name == BackupStreams.Name
-                            ? GetExitCode(summary)
-                            : PrintSummary(parseResult.GetValue(Json), $"Saved {FormatSize(summary)} to {summary.File}", summary);
+                        PrintSummary(parseResult.GetValue(Json), $"Saved {FormatSize(summary)} to {summary.File}", summary);
                 })
         );
         return command;
@@ -88,26 +104,58 @@ internal static class BackupCommands
         CancellationToken cancellationToken
     )
     {
-        if (target != BackupStreams.Name)
-            BackupDirectory.Prepare(target, isRequired: keep is not null);
-        var summary = await (
-            target == BackupStreams.Name ? BackupStreams.WriteAsync(WriteAsync, cancellationToken) : WriteAsync(target)
-        );
-        if (DescribeOmissions(summary) is [_, ..] omissions)
-        {
-            if (target == BackupStreams.Name)
-                omissions.ForEach(Printer.PrintError);
-            return summary; // An incomplete backup must not prune others or reset the backup age alert.
-        }
+        BackupDirectory.Prepare(target, isRequired: keep is not null);
+        var summary = await FirecloudBackup.WriteAsync(client, target, allowsPartial, progress, cancellationToken);
+        if (!IsComplete(summary))
+            return summary;
         if (keep is { } count)
             BackupDirectory.Prune(summary, count, Printer.PrintError, cancellationToken);
-        // Record the backup time last, so that a corrupt or undelivered backup does not silence the backup age alert.
+        await RecordAsync(client, summary);
+        return summary;
+    }
+
+    private static async Task<Func<int>> UploadAsync(
+        FirecloudClient client,
+        string[] commandLine,
+        IProgress<BulkProgress>? progress,
+        CancellationToken cancellationToken
+    )
+    {
+        var summary = await BackupStreams.UploadAsync(
+            path => FirecloudBackup.WriteAsync(client, path, allowsPartial: false, progress, cancellationToken),
+            new Uploader(commandLine),
+            cancellationToken
+        );
+        if (IsComplete(summary))
+            await RecordAsync(client, summary);
+        return () => PrintSummary(json: false, $"Saved {FormatSize(summary)} with {commandLine[0]}", summary);
+    }
+
+    // The time is not recorded, because this process cannot see whether the reader of its output fails.
+    private static async Task<Func<int>> PrintAsync(
+        FirecloudClient client,
+        bool allowsPartial,
+        IProgress<BulkProgress>? progress,
+        CancellationToken cancellationToken
+    )
+    {
+        var summary = await BackupStreams.WriteAsync(
+            path => FirecloudBackup.WriteAsync(client, path, allowsPartial, progress, cancellationToken),
+            cancellationToken
+        );
+        DescribeOmissions(summary).ForEach(Printer.PrintError);
+        Printer.PrintError($"A backup to standard output does not update the backup metric. {ProgramUsage}");
+        return () => GetExitCode(summary);
+    }
+
+    // An incomplete backup must not prune others or reset the backup age alert.
+    private static bool IsComplete(BackupSummary summary) => DescribeOmissions(summary).Count == 0;
+
+    // This is the last step, so that a corrupt or undelivered backup does not silence the backup age alert.
+    private static async Task RecordAsync(FirecloudClient client, BackupSummary summary)
+    {
         if (await FirecloudBackup.RecordAsync(client, summary) is { Kind: not ResultKind.Done } failure)
             Printer.PrintError($"The backup is complete, but the metrics may not show it. {failure.Message}");
-        return summary;
-
-        Task<BackupSummary> WriteAsync(string path) =>
-            FirecloudBackup.WriteAsync(client, path, allowsPartial, progress, cancellationToken);
     }
 
     private static Command CreateVerifyCommand()
@@ -189,6 +237,10 @@ internal static class BackupCommands
         catch (Exception e) when (e is BackupFileException or BadInputException || (e is ArgumentException && !mayHaveWritten()))
         {
             return PrintFailure("refused", e.Message, ExitCodes.BadInput);
+        }
+        catch (UploadFailedException e)
+        {
+            return PrintFailure("refused", e.Message, e.ExitCode);
         }
         catch (IOException e) when (e is not OutputFailedException)
         {

@@ -29,6 +29,21 @@ internal static class BackupStreams
             return summary;
         });
 
+    /// <summary>Runs an operation that creates a backup file, verifies the file, and passes it to a program.</summary>
+    public static Task<BackupSummary> UploadAsync(
+        Func<string, Task<BackupSummary>> write,
+        Uploader uploader,
+        CancellationToken cancellationToken
+    ) =>
+        WithTemporaryFileAsync(async path =>
+        {
+            var summary = await write(path);
+            FirecloudBackup.Verify(path, progress: null, cancellationToken);
+            await using var file = File.OpenRead(path);
+            await uploader.UploadAsync(file, cancellationToken);
+            return summary;
+        });
+
     /// <summary>Runs an operation that reads the named backup file, which may be standard input.</summary>
     public static Task<BackupSummary> ReadAsync(
         string name,

@@ -78,6 +78,10 @@ imagePullSecrets:
 
 {{- define "firecloud.container" -}}
 image: {{ include "firecloud.image" . | quote }}
+{{ include "firecloud.containerSecurity" . }}
+{{- end }}
+
+{{- define "firecloud.containerSecurity" -}}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true

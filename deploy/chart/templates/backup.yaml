@@ -1,4 +1,9 @@
 {{- if .Values.backup.enabled }}
+{{- $usesRestic := include "firecloud.resticSecret" . }}
+{{- if and $usesRestic (not .Values.namedClientSecrets) }}
+{{- fail "backup.restic needs a backup user and namedClientSecrets=true. See docs/operations/kubernetes.md." }}
+{{- end }}
+{{- if not $usesRestic }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -21,6 +26,7 @@ metadata:
 spec:
   template: {{- $pod | nindent 4 }}
 ---
+{{- end }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -38,6 +44,17 @@ spec:
           - action: FailJob
             onExitCodes: { operator: In, values: [1] }
       template:
-        {{- $args := list "backup" "/backups" "--keep" (toString .Values.backup.keep) }}
+        {{- $keep := toString .Values.backup.keep }}
+        {{- if $usesRestic }}
+        {{- $upload := "backup - -- /tools/restic backup --host firecloud --stdin --stdin-filename firecloud.backup" }}
+        {{- $forget := list "forget" "--host" "firecloud" "--keep-last" $keep "--keep-daily" $keep "--prune" }}
+        {{- $steps := list (dict "name" "firecloud" "args" (splitList " " $upload)) }}
+        {{- /* The stale lock of a killed job would block the last step. */}}
+        {{- $steps = append $steps (dict "name" "unlock" "restic" true "args" (list "unlock")) }}
+        {{- $steps = append $steps (dict "name" "forget" "restic" true "args" $forget) }}
+        {{- include "firecloud.resticPod" (dict "root" . "steps" $steps "secretKey" "backup") | nindent 8 }}
+        {{- else }}
+        {{- $args := list "backup" "/backups" "--keep" $keep }}
         {{- include "firecloud.commandPod" (dict "root" . "args" $args "backups" true) | nindent 8 }}
+        {{- end }}
 {{- end }}

@@ -3,7 +3,7 @@
 {{- $succeeded := lookup "batch/v1" "Job" .Release.Namespace $name | dig "status" "succeeded" 0 }}
 {{- /* A later upgrade can reuse these values, and must not bring back the keys that clients have deleted since the restore. */}}
 {{- if or .Release.IsInstall (not $succeeded) }}
-{{- $args := concat (list "restore" (print "/backups/" .Values.restore.file)) (.Values.restore.options | default list) }}
+{{- $options := .Values.restore.options | default list }}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -13,6 +13,14 @@ metadata:
 spec:
   backoffLimit: 0
   template:
+    {{- if include "firecloud.resticSecret" . }}
+    {{- $download := list "restore" .Values.restore.file "--target" "/tmp/download" }}
+    {{- $args := concat (list "restore" "/tmp/download/firecloud.backup") $options }}
+    {{- $steps := list (dict "name" "download" "restic" true "args" $download) (dict "name" "firecloud" "args" $args) }}
+    {{- include "firecloud.resticPod" (dict "root" . "steps" $steps "secretKey" "members") | nindent 4 }}
+    {{- else }}
+    {{- $args := concat (list "restore" (print "/backups/" .Values.restore.file)) $options }}
     {{- include "firecloud.commandPod" (dict "root" . "args" $args "backups" true) | nindent 4 }}
+    {{- end }}
 {{- end }}
 {{- end }}

@@ -105,7 +105,7 @@ spec:
             - { name: FIRECLOUD__RESP__CLUSTER__LISTEN, value: "*:7579" }
             - { name: FIRECLOUD__HTTP__LISTEN, value: "*:9808" }
             - { name: FIRECLOUD__SECURITY__SECRETS, value: "file:/run/firecloud/secret/members" }
-            - { name: FIRECLOUD__SECURITY__DERIVED_CLIENT_SECRET, value: "on" }
+            - { name: FIRECLOUD__SECURITY__DERIVED_CLIENT_SECRET, value: {{ if .Values.namedClientSecrets }}"off"{{ else }}"on"{{ end }} }
             {{- if .Values.tls.enabled }}
             - { name: FIRECLOUD__SECURITY__TLS__CERTIFICATE, value: /run/firecloud/tls/tls.crt }
             - { name: FIRECLOUD__SECURITY__TLS__KEY, value: /run/firecloud/tls/tls.key }
