@@ -106,7 +106,7 @@ groups:
             firecloud_votes_spare < 0
             unless on (job, firecloud_cluster, instance) (firecloud_serving == 0 or firecloud:member_reported)
             unless on (job, firecloud_cluster, instance) (
-              firecloud_member_voting and on (job, firecloud_cluster, firecloud_member) (
+              (firecloud_member_voting or firecloud:member_index) and on (job, firecloud_cluster, firecloud_member) (
                 firecloud:member_reported or ALERTS{alertname="FirecloudMemberNotVoting", alertstate="firing"})))
         for: 5m
         labels: { severity: warning }
@@ -191,7 +191,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The cluster has no backup from the last 26 hours."
-          description: "Check the log of the firecloud-backup service or CronJob. To schedule backups, see docs/operations/deployment.md."
+          description: "Check the log of the firecloud-backup service or CronJob. To schedule backups, see docs/operations/backups.md."
       # The members of a cell store the same data, so they tend to fill up together. If most are full, they share an alert.
       - record: firecloud:cell_full
         expr: >
