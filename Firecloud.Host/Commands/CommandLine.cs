@@ -151,7 +151,8 @@ internal static class CommandLine
     // Throws if the first operand can only have been meant as a subcommand.
     private static void CheckNotMistypedCommand(Command command, List<string> operands)
     {
-        if (command.Subcommands.Count == 0 || operands.Count <= command.Arguments.Count)
+        var maxOperands = command.Arguments.Count(argument => argument.Arity.MaximumNumberOfValues == 1);
+        if (command.Subcommands.Count == 0 || operands.Count <= maxOperands)
             return;
         var word = operands[0];
         var isIndexOrAddress = word is [>= '0' and <= '9', ..] || word.Contains(':', StringComparison.Ordinal);

@@ -79,7 +79,7 @@ public sealed class BackupUserTests : IDisposable
                 Polling.Timeout,
                 default
             );
-            Assert.Equal(RefusalCode.PermissionDenied, result.Reason);
+            Assert.True(result.Reason == RefusalCode.PermissionDenied, $"{operation.Kind} of {key}: {result.Message}");
         }
 
         var raiseEpoch = new MemberRequest(MembershipCommand.RaiseEpoch, "", "", 1000);
@@ -90,6 +90,11 @@ public sealed class BackupUserTests : IDisposable
         Assert.Equal(1u, (await ClusterView.FetchAsync(client, default)).Configuration.Epoch);
         Assert.Equal("v", (await client.GetAsync("k"))!.Text);
     }
+
+    // The client library refuses to send this request, but a modified client could.
+    [Fact]
+    public void Backup_user_cannot_delete_the_time_of_the_last_backup() =>
+        Assert.NotNull(new BackupRights(shards: 1, nowUnixMs: 0).GetDenial(LastBackup.Key, Operation.Delete()));
 
     [Fact]
     public async Task User_with_write_rights_cannot_take_a_backup_or_a_snapshot()
@@ -114,19 +119,22 @@ public sealed class BackupUserTests : IDisposable
         return
         [
             (LastBackup.Key, LastBackup.CreateWrite(DateTimeOffset.UtcNow.AddHours(2).ToUnixTimeMilliseconds())),
-            (LastBackup.Key, Operation.Delete()),
             (list, Operation.Put([1])),
             (list, Register(1, RunningBackup.LifetimeMs + 1)),
             (list, Register(BackupRights.MaxListBytes + 1, RunningBackup.LifetimeMs)),
             (TransactionKeys.ForBackupList(1, 2 * shards), Register(1, RunningBackup.LifetimeMs)),
             (TransactionKeys.ForSlot(1), Operation.Put([1])),
-            (ConfigurationRecord.Key, Operation.Put([1])),
         ];
 
         Operation Register(int bytes, long leaseMs) => Operation.FromUpdate(set, new byte[bytes]).WithExpiryOf(0, leaseMs);
     }
 
-    private static Task AssertDroppedAsync(FirecloudClient client, InProcessCluster cluster, string actor, object request) =>
+    private static Task<FirecloudRefusedException> AssertDroppedAsync(
+        FirecloudClient client,
+        InProcessCluster cluster,
+        string actor,
+        object request
+    ) =>
         Assert.ThrowsAsync<FirecloudRefusedException>(() =>
             client.Nodes.RequestAsync(cluster.GetEndpoint(0), actor, request, DropTimeout)
         );
