@@ -314,11 +314,11 @@ groups:
           summary: "{{ $labels.instance }} delays writes so that its background work can keep up."
           description: "Check for a slow member. Then expire, delete or rewrite less data, or add a cell."
       - alert: FirecloudReloadFailed
-        expr: firecloud_reload_failed == 1
+        expr: count by (job, firecloud_cluster) (firecloud_reload_failed == 1)
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot reload its credentials and still uses the previous ones."
+          summary: "{{ $value }} of the nodes cannot reload their credentials and still use the previous ones."
           description: "Run 'firecloud doctor', and correct the file that it names."
       - alert: FirecloudUsersDiffer
         expr: >

@@ -117,6 +117,8 @@ internal sealed class BackupReader : IDisposable
     {
         var preamble = new byte[BackupFormat.PreambleLength];
         var read = _stream.ReadAtLeast(preamble, preamble.Length, throwOnEndOfStream: false);
+        if (read == 0)
+            throw new BackupFileException($"{_file} is not a Firecloud backup, because it is empty. Check where it came from.");
         if (read < preamble.Length || !preamble.AsSpan(0, 8).SequenceEqual(BackupFormat.Magic))
         {
             throw new BackupFileException(

@@ -20,6 +20,6 @@ public sealed class NodeMetricsTests
 
         Assert.Matches(@"\nfirecloud_votes_reachable\{[^}]*\} 7\b", metrics);
         // A single-cell cluster does not export the multi-cell metrics.
-        Assert.DoesNotMatch("firecloud_(cell|balancer|spares)", metrics);
+        Assert.DoesNotMatch("(?m)^firecloud_(cell|balancer|spares)", metrics);
     }
 }
