@@ -31,7 +31,7 @@ public sealed class CellHealthTests(ITestOutputHelper output) : MultiNodeTestKit
         );
     }
 
-    [Theory]
+    [Theory, Trait("Category", "Extended")]
     [InlineData(0, "The members of cell 0 run another cluster")]
     [InlineData(1, "Cell 1 has lost its data")]
     public async Task Other_cell_logs_and_diagnoses_a_cell_that_restarts_without_its_state(int cell, string reason)

@@ -50,7 +50,7 @@ public sealed class ControlPlaneTests
         Assert.Contains("another actor system", error.Message);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Balancer_replaces_its_own_failed_node_with_a_spare_that_later_restarts_without_a_seed()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: TestSpares.Settings, onDisk: true, spares: 2);
@@ -177,7 +177,7 @@ public sealed class ControlPlaneTests
         }
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Warm_up_ends_when_the_cell_of_its_key_is_down()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [1], spares: 7);

@@ -88,7 +88,7 @@ public sealed class StrictnessTests
         Assert.Equal(expected, result.Verdict);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Checkers_agree_with_brute_force_when_many_writes_are_given_up()
     {
         var random = new Random(1);
@@ -106,7 +106,7 @@ public sealed class StrictnessTests
         AssertLevelsDiffer(validCounts);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Serializability_checker_agrees_with_an_exhaustive_search_when_transactions_are_given_up()
     {
         var random = new Random(1);

@@ -28,7 +28,7 @@ public sealed class TrustTests
         $"firecloud.security.secrets = [\"{MemberSecret}\"]\nfirecloud.security.client-secrets = [\"{ClientSecret}\"]\n";
     private static readonly string[] Actors = ["replica", "coordinator", "master", "links", "clients", "ranges", "pubsub"];
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Client_secret_allows_key_operations_but_not_admin_commands_or_backups()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);

@@ -45,7 +45,7 @@ public sealed class PageCollectionTests(ITestOutputHelper output)
         await EventuallyAsync(() => Assert.InRange(Sum(counters => counters.PagesDeleted), 400, long.MaxValue));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task BTree_and_its_garbage_pages_survive_a_recovery_and_a_move_to_another_cell()
     {
         await StartClusterAsync(SmallPages, spares: 4);

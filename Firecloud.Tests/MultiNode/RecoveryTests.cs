@@ -56,7 +56,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         await ExpectValueAsync(0, "key", "value"); // Nodes 2 and 3 had the value, so the forced recovery lost nothing.
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Forced_recovery_is_refused_until_the_running_members_form_a_quorum()
     {
         await StartClusterAsync();

@@ -59,7 +59,7 @@ public sealed class CommandEquivalenceTests
     }
 
     // Each way of sending a command is tested with every initial key state and every node, but not with every pair of the two.
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public Task Commands_behave_the_same_in_every_mode_and_at_every_node() =>
         CompareAsync(NoSkewMs, (_, mode) => States.Select((state, i) => (state, (mode + i) % Nodes.Length)));
 

@@ -213,7 +213,7 @@ public sealed class RespMemoryTests
 
     // Each greedy client requests 16 MB and never reads the response. A stalled client loses its reserved memory after one
     // second, so the next client is admitted.
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Server_keeps_serving_a_client_while_others_do_not_read_their_responses()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(

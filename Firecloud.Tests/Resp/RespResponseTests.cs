@@ -18,7 +18,7 @@ namespace Firecloud.Tests.Resp;
 
 public sealed class RespResponseTests(ITestOutputHelper output)
 {
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task SET_returns_UNKNOWN_when_the_write_is_sent_but_not_acknowledged()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();

@@ -41,7 +41,7 @@ public sealed class ShopScenarioTests(ITestOutputHelper output) : MultiNodeTestK
 
     private ActorSystem Reader => _nodes[Leader].System;
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Service_with_remote_nodes_keeps_every_event_through_crashes_and_a_partition()
     {
         await StartClusterAsync(onDisk: true);
@@ -49,7 +49,7 @@ public sealed class ShopScenarioTests(ITestOutputHelper output) : MultiNodeTestK
         await RunFaultsAsync();
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Service_with_embedded_nodes_keeps_every_event_through_crashes_and_a_partition()
     {
         _embeddedPorts = FreePorts.Udp(3);
