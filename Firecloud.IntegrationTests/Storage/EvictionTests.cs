@@ -115,6 +115,7 @@ public sealed class EvictionTests : IAsyncLifetime
         _cluster = await InProcessCluster.StartAsync(settings: Settings);
         await _cluster.CrashAsync(0);
         _cluster.StartNode(0, "firecloud.storage.memory-limit = 64 MiB");
+        await _cluster.UntilAsync(0, status => status.State == "voting");
         await _cluster.UntilAsync(1, status => status.Members.All(member => member.Voting));
 
         var count = 0;
@@ -189,6 +190,7 @@ public sealed class EvictionTests : IAsyncLifetime
         _cluster = await InProcessCluster.StartAsync([1, 1, 1], $"{Settings}\nfirecloud.storage.memory-limit = 64 MiB");
         await _cluster.CrashAsync(2);
         _cluster.StartNode(2, "firecloud.storage.memory-limit = 16 MiB");
+        await _cluster.UntilAsync(2, status => status.State == "voting");
         await _cluster.UntilAsync(0, status => status.Members.All(member => member.Voting));
         await using var client = await FirecloudClient.ConnectAsync([_cluster.GetEndpoint(0)]);
 
