@@ -66,6 +66,7 @@ internal sealed class Coordinator
     private ProposerContext _context;
     private Admission _admission;
     private CoordinatorView _view;
+    private MemberSet _warmedUpEarly;
     private uint? _pausingForEpoch;
     private bool _isStopping;
     private long _epochGraceEndMs = long.MinValue;
@@ -215,10 +216,20 @@ internal sealed class Coordinator
     /// <returns>True if the message was handled, or false if a coordinator does not handle its type.</returns>
     public bool TryHandle(object message, ReplyTarget replyTo = default, Requester from = default)
     {
+        var before = _context.Log.Owner.HighestSeen;
+        var isHandled = Dispatch(message, replyTo, from);
+        var after = _context.Log.Owner.HighestSeen;
+        if (after != before)
+            EndWarmUp(after.Node);
+        return isHandled;
+    }
+
+    private bool Dispatch(object message, ReplyTarget replyTo, Requester from)
+    {
         switch (message)
         {
             case ReplicaResponse response:
-                OnReplicaResponse(response);
+                Proposer.OnResponse(response);
                 return true;
             case RequestBatch batch:
                 OnRequests(batch, replyTo, from);
@@ -316,21 +327,14 @@ internal sealed class Coordinator
         _context.HandOvers.OnMessage(batch);
     }
 
-    // A returning member that cannot reach the owner yet takes over without a claim, which only a rejection reveals.
-    private void OnReplicaResponse(ReplicaResponse response)
-    {
-        var before = _context.Log.Owner.HighestSeen;
-        Proposer.OnResponse(response);
-        var after = _context.Log.Owner.HighestSeen;
-        if (after != before)
-            EndWarmUp(after.Node);
-    }
-
-    // The members end a warm-up at different times. Follow the first, or the shards would move back and forth.
+    // A member that takes the shards is no longer avoided. Otherwise, it and the previous owner would depose each other for the
+    // rest of its warm-up.
     private void EndWarmUp(int member)
     {
-        if (_view.WarmingUp.Contains(member))
-            SetView(_view with { WarmingUp = _view.WarmingUp.Without(member) });
+        if (!(_view.WarmingUp - _warmedUpEarly).Contains(member))
+            return;
+        _warmedUpEarly = _warmedUpEarly.With(member);
+        SetView(_view);
     }
 
     private void OnRefresh(RefreshRequest request)
@@ -352,12 +356,14 @@ internal sealed class Coordinator
         if (!votes.IsQuorum(view.Usable - view.Suspected) && !votes.IsQuorum(view.Usable.Without(_self)))
             view = view with { Suspected = [] };
         _view = view;
+        _warmedUpEarly &= view.WarmingUp;
+        var ineligible = view.Demoted | (view.WarmingUp - _warmedUpEarly);
         var hasOutageEnded = Interruptions.SetQuorum(votes.IsQuorum(view.Usable | view.Installing));
         _context.Reachability.InstallingMembers = view.Installing;
         _context.Reachability.DiskFullMembers = view.DiskFull;
         _context.Reserve.Budgets = view.Budgets;
-        Proposer.SetReachable(view.Usable, view.Suspected, ineligible: view.Demoted | view.WarmingUp);
-        Gateway.SetReachable(view.Usable, view.Suspected | view.Demoted | view.WarmingUp, _context.Reachability.Responding);
+        Proposer.SetReachable(view.Usable, view.Suspected, ineligible);
+        Gateway.SetReachable(view.Usable, view.Suspected | ineligible, _context.Reachability.Responding);
         if (hasOutageEnded)
             OnInterruptionEnded();
         // Notify the gateways whose requests were forwarded to an owner that has stopped responding. Those gateways cannot

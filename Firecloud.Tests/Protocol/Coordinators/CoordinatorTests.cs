@@ -76,6 +76,36 @@ public class CoordinatorTests
         Assert.Equal(0, node.Proposer.OwnedShardCount);
     }
 
+    // A get that meets a write in flight goes to the owner, and forces a takeover if its gateway avoids that owner.
+    [Fact]
+    public void Member_that_takes_the_shards_during_its_warm_up_keeps_them()
+    {
+        var cluster = CreateCluster(seed: 1);
+        PublishViews();
+        Run(cluster, 1, Operation.Increment(1));
+        var interim = cluster.Nodes[1].Proposer.Context.Log.Owner.Ballot;
+
+        for (var node = 0; node < 4; node++)
+        {
+            Repeat(node, Operation.Increment(1));
+            Repeat(node, Operation.Get);
+        }
+        cluster.RunUntil(cluster.NowMs + 200);
+        PublishViews();
+        cluster.RunUntil(cluster.NowMs + 200);
+
+        Assert.Equal(interim.Round + 1, cluster.Nodes[0].Proposer.Context.Log.Owner.Ballot.Round);
+
+        void PublishViews()
+        {
+            for (var node = 1; node < 4; node++)
+                cluster.Nodes[node].SetReachable([0, 1, 2, 3], warmingUp: [0]);
+        }
+
+        void Repeat(int node, Operation operation) =>
+            cluster.Call(node, Make.Key, operation).OnCompleted = () => Repeat(node, operation);
+    }
+
     [Fact]
     public void RecentGateways_returns_the_gateways_that_sent_a_request_in_the_last_second()
     {
