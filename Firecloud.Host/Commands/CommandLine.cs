@@ -2,8 +2,6 @@ using System.CommandLine;
 using System.CommandLine.Help;
 using System.Globalization;
 using System.Numerics;
-using Firecloud.Host.Commands.Backups;
-using Firecloud.Host.Commands.Data;
 using Firecloud.Host.Commands.Node;
 using Firecloud.Host.Options;
 
@@ -107,12 +105,7 @@ internal static class CommandLine
         if (command != root && command.Action is null)
             throw new BadInputException($"'{GetFullName(command)}' requires a subcommand. {ListSubcommands(command)}");
         CheckOptionsApply(command, options);
-        if (command.Name == LockCommand.Name && (i == args.Length || operands.Count > 1))
-            throw new BadInputException(
-                "The command to run must follow -- as in: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS]."
-            );
-        if (command.Name == BackupCommands.Name && operands.Count > 1)
-            throw new BadInputException($"Unexpected argument '{operands[1]}'. {BackupCommands.ProgramUsage}");
+        CheckProgramFollowsOptions(command, operands, hasEndOfOptions: i < args.Length);
         if (i == args.Length - 1)
             throw new BadInputException(
                 "'--' marks the end of the options, but no argument follows it. To pass it as a key or value, specify '--' twice."
@@ -146,6 +139,16 @@ internal static class CommandLine
                 $"{name} is not an option of '{GetFullName(command)}'{note}. Omit the option, or specify another command."
             );
         }
+    }
+
+    private static void CheckProgramFollowsOptions(Command command, List<string> operands, bool hasEndOfOptions)
+    {
+        if (command.Arguments is not [.., ProgramArgument program])
+            return;
+        if (operands.ElementAtOrDefault(command.Arguments.Count - 1) is { } surplus)
+            throw new BadInputException($"Unexpected argument '{surplus}'. {program.Usage}");
+        if (!hasEndOfOptions && program.Arity.MinimumNumberOfValues > 0)
+            throw new BadInputException(program.Usage);
     }
 
     // Throws if the first operand can only have been meant as a subcommand.

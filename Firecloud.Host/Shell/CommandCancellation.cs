@@ -5,7 +5,9 @@ namespace Firecloud.Host.Shell;
 /// <summary>Converts termination signals into the cancellation of the client command that this process is running.</summary>
 internal static class CommandCancellation
 {
-    private static readonly TimeSpan CleanupTimeout = TimeSpan.FromSeconds(3);
+    /// <summary>The time that a command has to report its outcome after a signal.</summary>
+    public static readonly TimeSpan CleanupTimeout = TimeSpan.FromSeconds(3);
+
     private static readonly TimeSpan ExitTimeout = TimeSpan.FromMilliseconds(500);
 
     private static readonly Lock Gate = new();

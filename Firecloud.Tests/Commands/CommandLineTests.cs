@@ -80,6 +80,8 @@ public sealed class CommandLineTests
     [InlineData("looks like an address", "export", "host,password=x")]
     [InlineData("looks like an address", "export", ":password@host")]
     [InlineData("looks like an address", "import", "host:6379,password=x")]
+    [InlineData("Unexpected argument 'restic'. To pass the backup to a program", "backup", "-", "restic", "backup")]
+    [InlineData("must follow --", "lock", "key")]
     [InlineData("must follow --", "lock", "key", "make", "--wait", "5")]
     [InlineData("must follow --", "lock", "key", "git", "log", "--", "file")]
     [InlineData("Did you mean '--timeout'?", "get", "key", "--timout", "1s")]

@@ -15,8 +15,7 @@ namespace Firecloud.Host.Commands.Backups;
 /// <summary>Defines the <c>backup</c> command, and the steps that it shares with the other commands that copy keys.</summary>
 internal static class BackupCommands
 {
-    public const string Name = "backup";
-    public const string ProgramUsage =
+    private const string ProgramUsage =
         "To pass the backup to a program, run: firecloud backup - [OPTIONS] -- COMMAND [ARGUMENTS].";
 
     // The source of a transfer may have changed since its keys were written, which makes them differ.
@@ -46,13 +45,19 @@ internal static class BackupCommands
         {
             Description = "If a cell is unavailable, save the other cells and mark the file as partial.",
         };
-        var program = new Argument<string[]>("COMMAND")
+        var program = new ProgramArgument(ProgramUsage)
         {
             Description =
                 "With the target -, a program that reads the backup from its standard input and stores it, specified after --. The backup counts only if the program succeeds.",
             Arity = ArgumentArity.ZeroOrMore,
         };
-        var command = CreateCommand(Name, "Back up all keys of a running cluster to a file or a program.", target, keep, partial);
+        var command = CreateCommand(
+            "backup",
+            "Back up all keys of a running cluster to a file or a program.",
+            target,
+            keep,
+            partial
+        );
         command.Arguments.Add(program);
         command.Subcommands.Add(CreateVerifyCommand());
         command.Validators.Add(result =>

@@ -14,8 +14,8 @@ internal sealed class Uploader
 {
     private const int StandardInput = 0;
 
-    // Shorter than the time that CommandCancellation allows for the cleanup.
-    private static readonly TimeSpan TerminationTimeout = TimeSpan.FromSeconds(2);
+    // The last second remains for killing the program and reporting the outcome.
+    private static readonly TimeSpan TerminationTimeout = CommandCancellation.CleanupTimeout - TimeSpan.FromSeconds(1);
 
     private readonly string _path;
     private readonly string[] _arguments;

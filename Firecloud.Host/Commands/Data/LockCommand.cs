@@ -13,6 +13,8 @@ internal static class LockCommand
 {
     public const string Name = "lock";
 
+    private const string ProgramUsage =
+        "The command to run must follow -- as in: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS].";
     private const string TokenVariable = "FIRECLOUD_LOCK_TOKEN";
 
     public static Command Create()
@@ -21,7 +23,7 @@ internal static class LockCommand
         {
             Description = "The name of the lock, which is independent of the key with the same name.",
         };
-        var commandArgument = new Argument<string[]>("COMMAND")
+        var commandArgument = new ProgramArgument(ProgramUsage)
         {
             Description =
                 $"The command to run, specified after --. The command receives the fencing token in the environment variable {TokenVariable}.",
