@@ -91,10 +91,24 @@ public sealed class BackupUserTests : IDisposable
         Assert.Equal("v", (await client.GetAsync("k"))!.Text);
     }
 
-    // The client library refuses to send this request, but a modified client could.
+    // The client library refuses to send these requests, but a modified client could.
     [Fact]
-    public void Backup_user_cannot_delete_the_time_of_the_last_backup() =>
-        Assert.NotNull(new BackupRights(shards: 1, nowUnixMs: 0).GetDenial(LastBackup.Key, Operation.Delete()));
+    public async Task Backup_user_cannot_delete_the_time_of_the_last_backup_or_write_the_configuration()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings);
+        await using var client = await ConnectAsync(cluster, TestSecrets.Clients);
+        Request[] requests =
+        [
+            Make.Request(1, Operation.Delete(), key: LastBackup.Key),
+            Make.Request(2, Operation.Put([1]), key: ConfigurationRecord.Key),
+        ];
+
+        var batch = new RequestBatch(requests[0].Id.Client, Serial: 1, requests);
+        var response = await client.Nodes.RequestAsync(cluster.GetEndpoint(0), ActorNames.Clients, batch, Polling.Timeout);
+
+        var replies = Assert.IsType<ReplyBatch>(response).Replies;
+        Assert.Equal([ReplyStatus.Denied, ReplyStatus.Denied], replies.Select(reply => reply.Status));
+    }
 
     [Fact]
     public async Task User_with_write_rights_cannot_take_a_backup_or_a_snapshot()
