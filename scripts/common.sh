@@ -69,7 +69,7 @@ run_build() {
     local line
     print_line "    $(elapsed) Restoring the NuGet packages"
     # The runtime settings speed up the compiler. testing/tests.runsettings explains them.
-    DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400 DOTNET_CLI_UI_LANGUAGE=en \
+    DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400 DOTNET_EnableWriteXorExecute=0 DOTNET_CLI_UI_LANGUAGE=en \
         dotnet "$@" -c Release -v minimal --nologo --tl:off -clp:NoSummary < /dev/null | while read -r line; do
         case "$line" in
             *error* | *warning*) print_line "$line" ;;

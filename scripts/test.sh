@@ -297,7 +297,8 @@ fi
 # so they use the time in which the other tests wait. The determinism tests are the exception, because they wait for a process.
 background="FullyQualifiedName~Tests.Simulator.&FullyQualifiedName!~across_processes"
 foreground="FullyQualifiedName!~Tests.Simulator.|FullyQualifiedName~across_processes"
-run_tests simulator Firecloud.Tests "$background" nice -n 19 > "$results/simulator.log" 2>&1 &
+# scripts/sim.sh explains the size of generation 0.
+run_tests simulator Firecloud.Tests "$background" env DOTNET_GCgen0size=0x4000000 nice -n 19 > "$results/simulator.log" 2>&1 &
 
 if [[ "$suite" == all ]]; then
     step "Formatting"
