@@ -23,9 +23,9 @@ public sealed class OutageChartTests
     [Fact]
     public void Chart_shows_the_published_outages()
     {
-        var page = File.ReadAllLines(Path.Combine(Command.Root, "docs/internals/fault-injection.md"));
-        var table = page.SkipWhile(line => line != "<!-- outages:start -->")
-            .Skip(1)
+        var table = new DocumentSection("docs/internals/fault-injection.md", "outages")
+            .Read()
+            .Split('\n')
             .TakeWhile(line => line.Length > 0)
             .Select(line => line.Split('|', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
             .ToDictionary(cells => cells[0].Trim('`'));

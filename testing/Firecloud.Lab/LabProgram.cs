@@ -129,8 +129,8 @@ internal static class LabProgram
         if (PrintProblemsAndGetExitCode([.. firecloud, .. etcd], setupFailures) == ExitFailed)
             return ExitFailed;
         var table = OutageTable.Format(firecloud, etcd, etcdVersion);
-        OutageTable.Publish(table);
-        Console.WriteLine($"\n{table}\nUpdated {OutageTable.Page}. Timelines, logs and results: {arguments.Out}");
+        OutageTable.Section.Write(table);
+        Console.WriteLine($"\n{table}\nUpdated {OutageTable.Section.Page}. Timelines, logs and results: {arguments.Out}");
         return 0;
 
         Task<List<ScenarioResult>> RunStoreAsync(string store)

@@ -121,6 +121,6 @@ internal static class ApplicationsBench
     private static void Publish(Report report)
     {
         var tables = $"{report.ToTable().ToMarkdown()}\n{CreateCostTable(report).ToMarkdown()}";
-        DocumentSection.OfResults("applications").Write($"{tables}\n{report.Conditions}\n");
+        ResultsPage.GetSection("applications").Write($"{tables}\n{report.Conditions}\n");
     }
 }

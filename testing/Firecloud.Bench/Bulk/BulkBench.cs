@@ -14,7 +14,7 @@ internal static class BulkBench
     )
     {
         Options = BulkOptions.All,
-        Publish = DocumentSection.OfResults("bulk").WriteReport,
+        Publish = report => ResultsPage.Publish("bulk", report),
     };
 
     private static List<Row> CreateRows(BulkOptions options)

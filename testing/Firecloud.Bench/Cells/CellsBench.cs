@@ -3,6 +3,7 @@
 // limit them.
 using System.Globalization;
 using Firecloud.Bench.Runner;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Cells;
 

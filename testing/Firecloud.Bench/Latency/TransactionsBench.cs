@@ -17,7 +17,7 @@ internal static class TransactionsBench
     )
     {
         PausesIdleStores = true,
-        Publish = DocumentSection.OfResults("transactions").WriteReport,
+        Publish = report => ResultsPage.Publish("transactions", report),
     };
 
     private const int SharedRate = 2500;

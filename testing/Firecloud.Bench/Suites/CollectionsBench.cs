@@ -16,7 +16,7 @@ internal static class CollectionsBench
         plan => CreateRatios(plan.Keys).SelectMany(row => new[] { row, Row.Check(row.Id, row.Measured.Metric[Sample.Failures]) })
     )
     {
-        Publish = DocumentSection.OfResults("collections").WriteReport,
+        Publish = report => ResultsPage.Publish("collections", report),
     };
 
     private const int ElementsPerCommand = 1000;

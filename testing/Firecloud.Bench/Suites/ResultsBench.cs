@@ -26,8 +26,8 @@ internal static class ResultsBench
     };
 
     public static readonly DocumentSection ReadmeSummary = new("README.md", "benchmark");
-    public static readonly DocumentSection PageSummary = DocumentSection.OfResults("benchmark");
-    public static readonly DocumentSection PageRatios = DocumentSection.OfResults("ratios");
+    public static readonly DocumentSection PageSummary = ResultsPage.GetSection("benchmark");
+    public static readonly DocumentSection PageRatios = ResultsPage.GetSection("ratios");
 
     private const int ColdStartPuts = 20_000;
     private const string LaunchTime = "seconds until every node serves";

@@ -16,7 +16,7 @@ internal static class StreamsBench
         plan => CreateAppendRows(plan.Keys)
     )
     {
-        Publish = DocumentSection.OfResults("streams").WriteReport,
+        Publish = report => ResultsPage.Publish("streams", report),
     };
 
     private const int ShortLength = 10_000;

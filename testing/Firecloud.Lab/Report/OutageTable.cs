@@ -1,14 +1,13 @@
 using System.Globalization;
-using System.Text.RegularExpressions;
 using Firecloud.Lab.Runs;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Report;
 
 /// <summary>The published comparison of the outages of Firecloud and etcd, from which the README's chart is drawn.</summary>
-internal static partial class OutageTable
+internal static class OutageTable
 {
-    public const string Page = "docs/internals/fault-injection.md";
+    public static readonly DocumentSection Section = new("docs/internals/fault-injection.md", "outages");
 
     public static readonly string[] Scenarios = ["kill-master", "pause-master", "master-alone", "kill-others", "chain-end"];
 
@@ -22,15 +21,5 @@ internal static partial class OutageTable
             + $"Measured at commit {commit} on {date}, with {Environment.ProcessorCount} cores.\n";
     }
 
-    /// <summary>Replaces the table in the documentation.</summary>
-    public static void Publish(string table)
-    {
-        var path = Path.Combine(Command.Root, Page);
-        File.WriteAllText(path, Section().Replace(File.ReadAllText(path), table));
-    }
-
     private static string FormatGap(ScenarioResult result) => result.LongestGap is { } gap ? LabTables.Ms(gap.Ms) : "–";
-
-    [GeneratedRegex("(?<=<!-- outages:start -->\n).*?(?=<!-- outages:end -->)", RegexOptions.Singleline)]
-    private static partial Regex Section();
 }

@@ -1,6 +1,4 @@
-using Firecloud.TestSupport.Processes;
-
-namespace Firecloud.Bench.Runner;
+namespace Firecloud.TestSupport.Processes;
 
 /// <summary>The generated part of a Markdown file, which lies between the comments "NAME:start" and "NAME:end".</summary>
 /// <param name="Page">The path of the file, relative to the repository.</param>
@@ -8,9 +6,6 @@ namespace Firecloud.Bench.Runner;
 internal sealed record DocumentSection(string Page, string Name)
 {
     private string FullPath => Path.Combine(Command.Root, Page);
-
-    /// <summary>Returns the named section of the benchmark results page.</summary>
-    public static DocumentSection OfResults(string name) => new("docs/benchmarks/results.md", name);
 
     public string Read()
     {
@@ -24,8 +19,6 @@ internal sealed record DocumentSection(string Page, string Name)
         var section = Find(text);
         File.WriteAllText(FullPath, text[..section.Start] + content + text[section.End..]);
     }
-
-    public void WriteReport(Report report) => Write($"{report.ToTable().ToMarkdown()}\n{report.Conditions}\n");
 
     private Range Find(string text)
     {
