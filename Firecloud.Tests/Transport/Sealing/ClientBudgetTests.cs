@@ -137,7 +137,7 @@ public class ClientBudgetTests
         var guard = new MessageGuard(new MessagePermissions(["/user/recorder"], [739], []) { IsClient = true }, client);
         var receiver = new StreamReceiver(1000, 1000, new ReceiveSlab());
         var association = new Association(0, session: null!, new StreamSender(1000, 1000), receiver);
-        var channel = new AssociationChannel(new LinkBudget(null), new SendPump(_ => false, _ => { }, Workers.Pool), _ => { });
+        var channel = new AssociationChannel(new LinkBudget(null), new SendPump(_ => true, _ => { }, Workers.Pool), _ => { });
         var fastPath = FrameFastPath.For(node.System);
         var handle = new UdpAssociationHandle(
             node.Address,
