@@ -8,7 +8,8 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Storage;
 
-[Trait("Category", "Extended")]
+// All stores of a process share RocksDB's flush thread, so a throttled flush would stall the writes of other tests.
+[Collection("Exclusive"), Trait("Category", "Extended")]
 public sealed class RocksFullDiskTests : IDisposable
 {
     private const long ReserveBytes = 12 << 20;
