@@ -484,11 +484,14 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _lastAnnounceMs = 0;
         _membershipView = view;
         _coordinator.IsReady = view.State != NodeState.Waiting;
+        UpdateFeatures();
         _coordinator.SetView(view.ToCoordinatorView(_node.Self));
         _caches.OnViewChanged(_node, view, NowMs);
         PublishCellSpace();
         ReleaseStartupRequests();
     }
+
+    private void UpdateFeatures() => _coordinator.Gateway.SendsArrivals = _peers.DoMembersSupport(WriteArrival.FirstVersion);
 
     private void ReleaseStartupRequests()
     {
@@ -508,6 +511,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         var now = NowMs;
         var hadBacklog = _coordinator.HasBacklog; // The tick starts waiting requests, which can empty the backlog.
+        UpdateFeatures();
         TickCoordinator(now, _node.GetLinkDelays());
         _peers.IsOverloaded = _overload.Update(HasQuorum && (hadBacklog || _coordinator.IsUplinkFull), now);
         _otherCells.Links.OnTick(now);

@@ -1,5 +1,6 @@
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Calls;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -77,7 +78,8 @@ internal static class PrefixDeletion
         {
             var results = await send(deletes).ConfigureAwait(false);
             Interlocked.Add(ref deleted, results.Count(r => r is { Kind: ResultKind.Done, Outcome: Outcome.Applied }));
-            return results;
+            // A key that has been written since the client left stays, as if it had been deleted before that write.
+            return Array.ConvertAll(results, result => result == FailureResults.Overtaken ? OperationResult.Applied : result);
         }
 
         async IAsyncEnumerable<(Key, Operation)> ListAsync()

@@ -25,7 +25,7 @@ public sealed class PausedNodeTests : IAsyncLifetime
         new("SET @ abandoned", "SET @ newest", "GET @", "\"newest\""),
         new("SET @ abandoned", "DEL @", "GET @", "nil"),
         new("DEL @", "SET @ newest", "GET @", "\"newest\""),
-        new("SET @ one;SET @2 two;SET @ abandoned", "SET @ newest", "MGET @ @2", "[\"newest\", nil]"),
+        new("SET @ one;SET @2 two;SET @ abandoned", "SET @ newest", "MGET @ @2", "[\"newest\", \"two\"]"),
         new("HSET @ field abandoned", "HSET @ field newest", "HGET @ field", "\"newest\""),
         new("SADD @ member", "SREM @ member", "SCARD @", ":0"),
         new("EXPIRE @ 1000", "SET @ newest", "TTL @", ":-1"),
@@ -63,7 +63,7 @@ public sealed class PausedNodeTests : IAsyncLifetime
     [Theory]
     [InlineData(0)]
     [InlineData(2)]
-    public async Task Resumed_node_runs_only_the_Redis_commands_of_clients_that_have_stayed(int node)
+    public async Task Resumed_node_drops_the_Redis_writes_that_later_writes_have_overtaken(int node)
     {
         List<(RedisCase Case, Departure How, RespClient? Client)> clients = [];
         foreach (var how in Enum.GetValues<Departure>())

@@ -159,6 +159,7 @@ internal sealed class Coordinator
         if (configuration.Epoch <= _configuration.Epoch)
             return;
         var unchangedMembers = configuration.GetUnchangedMembers(_configuration);
+        _context.History.EarlierOwners.OnConfiguration(_configuration, configuration, _context.NowMs);
         _configuration = configuration;
         _view = default;
         _pulls.OnEpochChanged();
@@ -272,8 +273,10 @@ internal sealed class Coordinator
             _challenges.OnFirstBatch(peer);
         peer.LastSerial = batch.Serial;
         peer.LastUsedMs = _context.NowMs;
-        foreach (var request in batch.Requests)
+        foreach (var received in batch.Requests)
         {
+            // A client could otherwise hide its writes from the check of overtaken writes.
+            var request = received.Arrival is null || peer.From.IsTrusted ? received : received with { Arrival = null };
             var remote = new RemoteRequest(peer, request, _context.NowMs);
             // Requests from members bypass the client queue. Use the sender's stored identity to decide, not the identity in this
             // batch. Otherwise, a sender that has just become a member would bypass the queue and overtake its own waiting
@@ -317,6 +320,8 @@ internal sealed class Coordinator
         {
             Gateway.OnAnnouncement(batch.From, announcement);
             Proposer.ObserveBallot(announcement.Shard, announcement.Ballot);
+            if (!_context.Log.Owner.IsOwner)
+                _context.History.EarlierOwners.OnAnnouncement(announcement, _context.NowMs);
         }
     }
 
@@ -406,7 +411,11 @@ internal sealed class Coordinator
         _clientRequests.Wake(nowMs);
         _limits.Gateway.Pacer?.NowMs = nowMs;
         if (nowMs > _lastInputMs && nowMs - _lastInputMs > _limits.TickMs + (PauseThresholdMs * Gateway.TimeoutMultiplier))
+        {
+            if (_context.Log.Owner.IsOwner)
+                _context.History.EarlierOwners.OnResumedAsOwner(nowMs);
             Proposer.StepDownAll();
+        }
         _context.Calls.NowMs = nowMs;
         _lastInputMs = nowMs;
         if (Interruptions.Wake(nowMs, _limits.TickMs, (long)_limits.Gateway.QuorumGraceMs * Gateway.TimeoutMultiplier))

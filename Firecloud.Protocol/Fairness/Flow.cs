@@ -55,6 +55,9 @@ internal sealed class Flow(string principal, bool isUser = true)
     /// <summary>Returns the flow for a principal that is known only by its <see cref="PrincipalTag"/>.</summary>
     public static Flow ForTag(ushort tag) => ByTag.GetOrAdd(tag, static tag => new Flow($"(tag {tag})"));
 
+    /// <summary>Returns a new flow of the same principal for the given client.</summary>
+    public Flow For(IRemoteClient client) => new(principal) { Client = client, IsNoTouch = IsNoTouch };
+
     /// <summary>Marks the flow as closed, because its client no longer waits for results. Any thread may call this.</summary>
     public void Close() => _isClosed = true;
 }

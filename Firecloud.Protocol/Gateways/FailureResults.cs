@@ -50,9 +50,17 @@ internal static class FailureResults
     public static OperationResult Interrupted { get; } =
         OperationResult.Refused(RefusalCode.NoQuorum, $"{InterruptionReason} Nothing was written, so it is safe to retry.");
 
-    /// <summary>The result of a write whose last attempt was a fence.</summary>
-    public static OperationResult Fenced { get; } =
-        OperationResult.Unknown($"{InterruptionReason} An earlier attempt may have been applied. {HowToSettle}");
+    private const string OvertakenReason = "The client has closed its connection, and a later write of the key ran first.";
+
+    /// <summary>The result of a write that was stopped before it could undo a later write.</summary>
+    public static OperationResult Overtaken { get; } =
+        OperationResult.Refused(RefusalCode.Cancelled, $"{OvertakenReason} Nothing was written.");
+
+    /// <summary>Returns the result of a write whose last attempt was a fence.</summary>
+    public static OperationResult Fenced(PendingRequest pending) =>
+        OperationResult.Unknown(
+            $"{(pending.IsOvertaken ? OvertakenReason : InterruptionReason)} An earlier attempt may have been applied. {HowToSettle}"
+        );
 
     public static OperationResult AlreadyInProgress() =>
         OperationResult.Unknown(

@@ -86,6 +86,12 @@ internal sealed class Gateway
     /// </summary>
     public int TimeoutMultiplier { get; set; } = 1;
 
+    /// <summary>
+    /// Gets or sets a value indicating whether all members support <see cref="WriteArrival"/>. If not, no owner can tell whether
+    /// a write has been overtaken, so the writes of clients that have left are stopped.
+    /// </summary>
+    public bool SendsArrivals { get; set; } = true;
+
     /// <summary>Gets or sets the members of the home cell whose replies are delayed by a full link.</summary>
     public MemberSet CongestedMembers { get; set; }
 
@@ -244,6 +250,9 @@ internal sealed class Gateway
             case ReplyStatus.Busy:
                 OnBusy(pending, from);
                 break;
+            case ReplyStatus.Overtaken:
+                OnOvertaken(pending, from, reply.LaterWrite!);
+                break;
             case ReplyStatus.Waiting:
                 pending.WaitsUntilDeadline = pending.Operation.Step is not null;
                 pending.RetryAtMs = _nowMs + TransactionLock.MaxWaitMs + _limits.AttemptTimeoutMs;
@@ -324,13 +333,23 @@ internal sealed class Gateway
             ResendCacheWrites(cacheWrites);
     }
 
-    /// <summary>Stops the pending writes of the clients that may have left during an interruption that has just ended.</summary>
+    /// <summary>Stops or repeats the pending writes of the clients that may have left during an interruption.</summary>
     public void OnInterruptionEnded()
     {
         foreach (var pending in _pending.Values.ToArray())
         {
-            if (IsPending(pending) && MustStop(pending))
+            if (!IsPending(pending))
+                continue;
+            if (MustStop(pending))
+            {
                 Stop(pending, isInFlight: pending.Target >= 0);
+            }
+            else if (pending.Target >= 0 && DepartedWrites.GetDepartureUs(pending, _nowMs) > 0)
+            {
+                // The attempt may still be in the outbox, and the owner would not check it.
+                pending.Route.Withdraw(pending);
+                StartNextAttempt(pending, excludedMembers: []);
+            }
         }
     }
 
@@ -348,10 +367,17 @@ internal sealed class Gateway
     {
         if (pending is not { Flow.Client: { } client, IsFenced: false, Operation: { IsRead: false, IsFence: false } })
             return false;
-        var waitedMs = _nowMs - (pending.DeadlineMs - pending.TimeoutMs);
-        if (waitedMs >= Interruptions.ThresholdMs)
-            client.OnDelayed();
-        return client.MayHaveLeft();
+        return client.MayHaveLeft() || (!SendsArrivals && DepartedWrites.GetDepartureUs(pending, _nowMs) > 0);
+    }
+
+    private void OnOvertaken(PendingRequest pending, int from, LaterWrite other)
+    {
+        pending.IsOvertaken = DepartedWrites.IsOvertaken(pending, other, _nowMs);
+        pending.ClearedToken = other.Token;
+        if (pending.IsOvertaken)
+            Stop(pending, isInFlight: false);
+        else
+            Send(pending, from);
     }
 
     // Refuses a write that cannot have executed, and otherwise makes its next attempt a fence.
@@ -361,7 +387,8 @@ internal sealed class Gateway
         var mayExecute = isInFlight && !_rules.AtMostOnce.CannotExecute(pending.Attempt, pending.FirstAttemptBallot);
         if (!pending.MayHaveRun && !mayExecute)
         {
-            Finish(pending, FailureResults.Unavailable(pending, FailureResults.InterruptionReason));
+            var interrupted = FailureResults.Unavailable(pending, FailureResults.InterruptionReason);
+            Finish(pending, pending.IsOvertaken ? FailureResults.Overtaken : interrupted);
             return;
         }
         pending.IsFenced = true;
@@ -445,7 +472,7 @@ internal sealed class Gateway
         // The reply may describe a general fence, which also executes if the write's deduplication entry has been evicted.
         if (pending.IsFenced && pending.Operation.ToFence().IsFence)
         {
-            Finish(pending, FailureResults.Fenced);
+            Finish(pending, FailureResults.Fenced(pending));
             return;
         }
         // The failure of a conditional write is final only if the shard owner stored it or the request was never retried.
@@ -458,7 +485,7 @@ internal sealed class Gateway
             return;
         if (isFailedWrite && pending.IsFenced)
         {
-            Finish(pending, FailureResults.Interrupted);
+            Finish(pending, pending.IsOvertaken ? FailureResults.Overtaken : FailureResults.Interrupted);
             return;
         }
         if (reply.DelayMs == 0 || pending.DeadlineMs - _nowMs < DelayedResults.MinRemainingMs)
@@ -520,23 +547,21 @@ internal sealed class Gateway
         var orderingMode = pending.MayBeReordered ? RequestMode.RequireHigherBallot : RequestMode.Any;
         var isDeadlineNear = pending.DeadlineMs - _nowMs < _limits.AttemptTimeoutMs;
         var waitMode = route.Self < 0 && isDeadlineNear ? RequestMode.NoWait : RequestMode.Any;
-        route
-            .Outbox[to]
-            .Add(
-                new Request(
-                    pending.Id,
-                    pending.Key,
-                    pending.IsFenced ? pending.Operation.ToFence() : pending.Operation,
-                    pending.Attempt,
-                    pending.FirstAttemptBallot,
-                    pending.Floor,
-                    pending.Mode | forwardMode | orderingMode | waitMode
-                )
-                {
-                    TraceParent = pending.TraceParent,
-                    PrincipalTag = isClient ? default : pending.Flow.PrincipalTag,
-                }
-            );
+        var request = new Request(
+            pending.Id,
+            pending.Key,
+            pending.IsFenced ? pending.Operation.ToFence() : pending.Operation,
+            pending.Attempt,
+            pending.FirstAttemptBallot,
+            pending.Floor,
+            pending.Mode | forwardMode | orderingMode | waitMode
+        )
+        {
+            TraceParent = pending.TraceParent,
+            PrincipalTag = isClient ? default : pending.Flow.PrincipalTag,
+            Arrival = SendsArrivals ? DepartedWrites.CreateArrival(pending, _nowMs) : null,
+        };
+        DepartedWrites.Enqueue(route.Outbox[to], request);
     }
 
     private void StartNextAttempt(PendingRequest pending, MemberSet excludedMembers)

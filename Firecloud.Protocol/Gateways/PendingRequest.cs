@@ -158,6 +158,12 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// </summary>
     internal bool IsFenced { get; set; }
 
+    /// <summary>Gets or sets a value indicating whether a later write of the key has stopped the request.</summary>
+    internal bool IsOvertaken { get; set; }
+
+    /// <inheritdoc cref="WriteArrival.ClearedToken" path="/summary"/>
+    internal long ClearedToken { get; set; }
+
     internal long DeadlineMs { get; set; }
 
     /// <summary>

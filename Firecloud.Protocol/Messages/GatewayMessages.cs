@@ -44,6 +44,9 @@ internal sealed record Request(
     /// </summary>
     public ushort PrincipalTag { get; init; }
 
+    /// <summary>Gets the arrival of a write that a member sends for a Redis or HTTP client, or null.</summary>
+    public WriteArrival? Arrival { get; init; }
+
     /// <summary>
     /// Gets the human-readable reason why the decoded request cannot be executed, or null if the request is valid. This property
     /// is not serialized.
@@ -195,6 +198,12 @@ internal enum ReplyStatus : byte
     /// is unavailable. The reply contains the reason.
     /// </summary>
     SlotUnavailable = 16,
+
+    /// <summary>
+    /// The attempt was not executed, because its client has left and another write of the key may have arrived since. The reply
+    /// describes that write.
+    /// </summary>
+    Overtaken = 17,
 }
 
 /// <summary>A coordinator's reply to one attempt of a request.</summary>
@@ -373,6 +382,17 @@ internal sealed record Reply
         }
     }
 
+    /// <summary>Gets the other write of the key. Set only if the status is <see cref="ReplyStatus.Overtaken"/>.</summary>
+    public LaterWrite? LaterWrite
+    {
+        get => _optional.LaterWrite;
+        init
+        {
+            if (value != LaterWrite)
+                _optional = _optional with { LaterWrite = value };
+        }
+    }
+
     /// <summary>Converts this reply into an operation result. The operation must have completed.</summary>
     public OperationResult ToResult() =>
         new(ResultKind.Done)
@@ -405,10 +425,11 @@ internal sealed record Reply
         long LeaseMs,
         int DelayMs,
         int VotesReachable,
-        string Reason
+        string Reason,
+        LaterWrite? LaterWrite
     )
     {
-        public static readonly OptionalFields None = new(null, 0, 0, 0, 0, 0, "");
+        public static readonly OptionalFields None = new(null, 0, 0, 0, 0, 0, "", null);
     }
 }
 

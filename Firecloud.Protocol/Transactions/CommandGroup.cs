@@ -89,17 +89,19 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             .Where(command => command is { Publishes: true, Abort: null, IsDeferred: false, Result: null })
             .Where(command => _lastAttempt is null || _lastAttempt.Committer.GetResult(command.Part).Kind == ResultKind.Done);
 
-    /// <summary>Returns the pipelines whose commands write in the current transaction.</summary>
-    public List<Pipeline> GetWriters()
+    /// <summary>Gets a value indicating whether the current transaction has ended without any effect.</summary>
+    public bool IsAborted => _result is null or { Kind: ResultKind.Refused };
+
+    /// <summary>Returns the pipelines that have commands in the current transaction.</summary>
+    public List<Pipeline> GetCurrentPipelines()
     {
-        List<Pipeline> writers = [];
-        foreach (var (pipeline, command) in _batch)
+        List<Pipeline> current = [];
+        foreach (var (pipeline, _) in _batch)
         {
-            var isListed = writers.Count > 0 && writers[^1] == pipeline;
-            if (command.HasWrites && !isListed)
-                writers.Add(pipeline);
+            if (current.Count == 0 || current[^1] != pipeline)
+                current.Add(pipeline);
         }
-        return writers;
+        return current;
     }
 
     /// <summary>Gets a value indicating whether the group has a script, whose evaluation can outlast the lock timeout.</summary>

@@ -34,6 +34,7 @@ internal static class GatewayCodec
     private const byte IsForLostCell = 128;
 
     // The flags that mark the optional fields of a request. They are stored in the same byte as the RequestMode flags.
+    private const byte HasArrival = 16;
     private const byte HasPrincipalTag = 64;
     private const byte HasTrace = 128;
 
@@ -150,7 +151,10 @@ internal static class GatewayCodec
         writer.WriteRequestId(request.Id);
         Invariant.That(request.Attempt >= 1);
         writer.WriteInt32(request.Attempt);
-        var fields = (request.TraceParent is null ? 0 : HasTrace) | (request.PrincipalTag == 0 ? 0 : HasPrincipalTag);
+        var fields =
+            (request.TraceParent is null ? 0 : HasTrace)
+            | (request.PrincipalTag == 0 ? 0 : HasPrincipalTag)
+            | (request.Arrival is null ? 0 : HasArrival);
         writer.WriteByte((byte)((byte)request.Mode | fields));
         writer.WriteBallot(request.FirstAttemptBallot);
         writer.WriteVersion(request.Floor);
@@ -160,7 +164,20 @@ internal static class GatewayCodec
             writer.WriteString(request.TraceParent);
         if (request.PrincipalTag != 0)
             writer.WriteVarint(request.PrincipalTag);
+        if (request.Arrival is { } arrival)
+            Write(writer, arrival);
     }
+
+    private static void Write(ByteWriter writer, WriteArrival arrival)
+    {
+        writer.WriteSigned(arrival.ArrivedUs);
+        writer.WriteInt32(arrival.AgeMs);
+        writer.WriteSigned(arrival.DepartureUs);
+        writer.WriteSigned(arrival.ClearedToken);
+    }
+
+    private static WriteArrival ReadArrival(ref ByteReader reader) =>
+        new(reader.ReadSigned(), reader.ReadInt32()) { DepartureUs = reader.ReadSigned(), ClearedToken = reader.ReadSigned() };
 
     private static Request ReadRequest(ref ByteReader reader)
     {
@@ -179,7 +196,7 @@ internal static class GatewayCodec
             ? null
             : "The request contains a ballot or a minimum version that is out of range for this cluster.";
         validationError ??=
-            (mode & ~(SupportedModes | HasTrace | HasPrincipalTag)) == 0
+            (mode & ~(SupportedModes | HasTrace | HasPrincipalTag | HasArrival)) == 0
                 ? null
                 : $"Request mode {mode} is not supported by this node. The client may be a newer version.";
         var trace = (mode & HasTrace) != 0 ? reader.ReadString() : null;
@@ -193,6 +210,7 @@ internal static class GatewayCodec
         {
             TraceParent = trace,
             PrincipalTag = (mode & HasPrincipalTag) != 0 ? (ushort)reader.ReadVarint() : default,
+            Arrival = (mode & HasArrival) != 0 ? ReadArrival(ref reader) : null,
             ValidationError = validationError,
         };
     }
@@ -398,6 +416,11 @@ internal static class GatewayCodec
             writer.WriteVersion(reply.AssignedVersion);
         if (reply.Status is ReplyStatus.Invalid or ReplyStatus.Denied or ReplyStatus.Suspended or ReplyStatus.SlotUnavailable)
             writer.WriteString(reply.Reason);
+        if (reply.Status == ReplyStatus.Overtaken)
+        {
+            writer.WriteSigned(reply.LaterWrite!.Token);
+            writer.WriteInt32(reply.LaterWrite.AgeMs);
+        }
         if (reply.Status != ReplyStatus.Done)
             return;
         var optional =
@@ -448,7 +471,7 @@ internal static class GatewayCodec
 
     private static Reply ReadReply(ref ByteReader reader)
     {
-        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.SlotUnavailable);
+        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.Overtaken);
         var id = reader.ReadRequestId();
         var attempt = (int)Math.Min(reader.ReadVarint(), int.MaxValue);
         var shard = reader.ReadShard();
@@ -474,6 +497,7 @@ internal static class GatewayCodec
             Reason = status is ReplyStatus.Invalid or ReplyStatus.Denied or ReplyStatus.Suspended or ReplyStatus.SlotUnavailable
                 ? reader.ReadString()
                 : "",
+            LaterWrite = status == ReplyStatus.Overtaken ? new LaterWrite(reader.ReadSigned(), reader.ReadInt32()) : null,
             Outcome = outcome,
             DelayMs = delayMs,
             IsSpeculative = (bits & WasSpeculative) != 0,

@@ -8,41 +8,69 @@ using Microsoft.AspNetCore.Connections.Features;
 namespace Firecloud.Server.Listeners;
 
 /// <summary>
-/// Decides whether the client of a TCP connection still waits for its commands. See "Clients that have left" in
-/// docs/internals/protocol.md. This class is thread-safe, and queries the socket only for commands that were delayed.
+/// Tracks when the commands of a TCP connection arrived, and whether its client still waits for them. See "Clients that have left"
+/// in docs/internals/protocol.md. This class is thread-safe, and queries the socket only for commands that were delayed.
 /// </summary>
 internal sealed class ClientPresence : IRemoteClient
 {
+    // A client that closes its connection sooner after its last input has not waited for a response, and so has not given up.
+    private const int MinWaitMs = 20;
+
+    // A virtual machine that resumes delivers its queued packets shortly before the node notices the pause.
+    private const int ResumeToleranceMs = 100;
+
+    private readonly Lock _lock = new();
     private readonly Interruptions _interruptions;
     private readonly TimeProvider _time;
     private readonly Socket? _socket;
-    private readonly CancellationToken _closed;
     private readonly long _connectedMs;
     private long _receivedMs;
-    private long _presentAtMs = long.MinValue;
-    private volatile bool _hasLeft;
+    private long _arrivedUs;
+    private long _presentUs;
+    private long _observedMs = long.MinValue;
+    private long? _closedMs;
+    private long? _acknowledgedBytes;
+    private bool _isHalfClosed;
 
     public ClientPresence(ConnectionContext connection, Interruptions interruptions, TimeProvider time)
     {
         _interruptions = interruptions;
         _time = time;
         _socket = connection.Features.Get<IConnectionSocketFeature>()?.Socket;
-        _closed = connection.ConnectionClosed;
         _receivedMs = time.MonotonicMs();
         // The connection may have waited in the accept backlog.
         _connectedMs = _receivedMs - TcpProgress.GetInputAgeMs(_socket);
+        connection.ConnectionClosed.UnsafeRegister(static self => ((ClientPresence)self!).OnClosed(), this);
     }
 
-    private bool HasClosed => _closed.IsCancellationRequested || TcpProgress.HasPeerClosed(_socket);
+    public long ArrivedUs => Volatile.Read(ref _arrivedUs);
 
-    private bool HasWaitedThroughOutage => _interruptions.HasWaitedThroughOutage(Volatile.Read(ref _receivedMs));
+    /// <summary>Gets a value indicating whether the client is known to have closed at least its sending side.</summary>
+    public bool HasClosed => _closedMs is not null;
 
     /// <summary>Records that the client's next commands have been read.</summary>
-    public void OnReceived()
+    /// <param name="hasWaited">True if the input was already there when the connection asked for it.</param>
+    public void OnReceived(bool hasWaited)
     {
-        // They may have waited behind commands that an outage has held up.
-        var ageMs = HasWaitedThroughOutage ? TcpProgress.GetInputAgeMs(_socket) : 0;
-        Volatile.Write(ref _receivedMs, _time.MonotonicMs() - ageMs);
+        var nowMs = _time.MonotonicMs();
+        var pause = _interruptions.GetPause(nowMs);
+        var outage = _interruptions.Outage;
+        lock (_lock)
+        {
+            // The commands may have waited behind commands that an outage has held up.
+            Volatile.Write(ref _receivedMs, MayHaveLeft() ? nowMs - TcpProgress.GetInputAgeMs(_socket) : nowMs);
+            if (hasWaited || HasLateInput(pause, outage))
+                Observe(nowMs);
+            if (!HasClosed)
+            {
+                _presentUs = _interruptions.CreateArrivalUs(nowMs);
+                Volatile.Write(ref _arrivedUs, _presentUs);
+                return;
+            }
+            var inputMs = nowMs - TcpProgress.GetInputAgeMs(_socket);
+            Volatile.Write(ref _arrivedUs, Math.Max(_arrivedUs, inputMs * 1000));
+            _presentUs = Math.Max(_presentUs, GetSentMs(inputMs, pause, outage) * 1000);
+        }
     }
 
     /// <summary>
@@ -50,36 +78,70 @@ internal sealed class ClientPresence : IRemoteClient
     /// </summary>
     public void OnWoken()
     {
-        var nowMs = _time.MonotonicMs();
-        if (nowMs > _interruptions.Outage?.InputEndMs)
-            Volatile.Write(ref _receivedMs, nowMs);
+        if (_time.MonotonicMs() <= _interruptions.Outage?.InputEndMs)
+            return;
+        lock (_lock)
+        {
+            Volatile.Write(ref _receivedMs, _time.MonotonicMs());
+            OnReceived(hasWaited: true);
+        }
     }
 
     // A partition can hold back the end of the connection, so an open socket proves nothing after an outage.
-    public bool MayHaveLeft() => HasWaitedThroughOutage || HasLeft();
+    public bool MayHaveLeft() => _interruptions.HasWaitedThroughOutage(Volatile.Read(ref _receivedMs));
 
-    public void OnDelayed()
+    public long GetDepartureUs(long nowMs)
     {
+        if (nowMs - (Volatile.Read(ref _presentUs) / 1000) < MinWaitMs)
+            return 0;
+        lock (_lock)
+        {
+            Observe(nowMs);
+            if (_closedMs is not { } closedMs)
+                return 0;
+            var presentMs = _presentUs / 1000;
+            var hasGivenUp = !_isHalfClosed && closedMs - presentMs >= MinWaitMs;
+            // The write of a client that sends and closes competes with other writes like any other, until it is long overdue.
+            return hasGivenUp || nowMs - presentMs >= Interruptions.ThresholdMs ? _presentUs : 0;
+        }
+    }
+
+    // Returns true if this is the first input, or the first since an interruption that may have kept it in the socket.
+    private bool HasLateInput(Interruption? pause, Interruption? outage) =>
+        _arrivedUs == 0 || _arrivedUs / 1000 <= pause?.EndMs || _arrivedUs / 1000 <= outage?.EndMs;
+
+    // A partition or a frozen machine holds input back, and TCP delivers it with a retransmission after the interruption.
+    private long GetSentMs(long inputMs, Interruption? pause, Interruption? outage)
+    {
+        if (_connectedMs <= outage?.EndMs && inputMs <= outage.InputEndMs)
+            inputMs = Math.Min(inputMs, outage.StartMs);
+        var followsPause = _connectedMs <= pause?.StartMs && inputMs >= pause.EndMs - ResumeToleranceMs;
+        return followsPause && inputMs <= pause!.InputEndMs ? pause.StartMs : inputMs;
+    }
+
+    private void OnClosed()
+    {
+        lock (_lock)
+            _closedMs ??= _time.MonotonicMs();
+    }
+
+    private void Observe(long nowMs)
+    {
+        if (nowMs == _observedMs)
+            return;
+        if (!HasClosed && TcpProgress.HasPeerClosed(_socket))
+            _closedMs = nowMs;
         if (HasClosed)
-            _hasLeft = true;
+        {
+            // Only a client that has kept its receiving side open acknowledges further output.
+            var acknowledgedBytes = TcpProgress.GetAcknowledgedBytes(_socket);
+            if (acknowledgedBytes > _acknowledgedBytes)
+            {
+                _isHalfClosed = true;
+                _presentUs = Math.Max(_presentUs, _observedMs * 1000);
+            }
+            _acknowledgedBytes = acknowledgedBytes;
+        }
+        _observedMs = nowMs;
     }
-
-    /// <summary>Returns true if the client has closed the connection, and an interruption has delayed its last input.</summary>
-    /// <param name="switchover">The latest period in which the listener held back its clients, or null.</param>
-    public bool HasLeft(Interruption? switchover = null)
-    {
-        var nowMs = _time.MonotonicMs();
-        var inputEndMs = Math.Max(GetInputEndMs(_interruptions.GetPause(nowMs)), GetInputEndMs(_interruptions.Outage));
-        inputEndMs = Math.Max(inputEndMs, GetInputEndMs(switchover));
-        if (_hasLeft || inputEndMs <= Volatile.Read(ref _presentAtMs))
-            return _hasLeft;
-        if (HasClosed && nowMs - TcpProgress.GetInputAgeMs(_socket) <= inputEndMs)
-            _hasLeft = true;
-        else
-            Volatile.Write(ref _presentAtMs, nowMs);
-        return _hasLeft;
-    }
-
-    private long GetInputEndMs(Interruption? interruption) =>
-        _connectedMs <= interruption?.EndMs ? interruption.InputEndMs : long.MinValue;
 }

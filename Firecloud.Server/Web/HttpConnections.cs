@@ -143,10 +143,9 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
     /// <exception cref="FirecloudRefusedException">The connection was evicted, or its user has too many writes.</exception>
     public void BeginWrite(HttpConnection connection)
     {
-        var hasLeft = connection.Presence?.HasLeft() == true;
         lock (_lock)
         {
-            if (hasLeft || !_connections.Contains(connection))
+            if (!_connections.Contains(connection))
                 throw new FirecloudRefusedException(RefusalReason.Busy, "The connection was closed. Nothing was written.");
             var writes = _connections.Count(c => c.IsWriting && c.UserName == connection.UserName);
             var freeSlots = Math.Max(0, capacity - _newcomerSlots - _connections.Count(c => c.IsWriting));

@@ -41,7 +41,7 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
     {
         var user = WebAccess.GetUser(context);
         var connection = context.Features.GetRequiredFeature<HttpConnection>();
-        connection.Presence?.OnReceived();
+        connection.Presence?.OnReceived(hasWaited: false);
         var client = new ClientAccount(budget, connection.Address, user.Name, connection.Presence)
         {
             Terminated = context.RequestAborted,

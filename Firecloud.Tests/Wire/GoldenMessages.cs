@@ -117,6 +117,32 @@ internal static class GoldenMessages
                 + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F 22000B 01000000AA 01000000BB 00"
         ),
         (
+            "a write of a client that has left",
+            new RequestBatch(
+                Boot,
+                77,
+                [Request(Operation.Increment(-1)) with { Arrival = new(1, 2) { DepartureUs = 3, ClearedToken = 4 } }]
+            ),
+            "0103 0000000000000000 0102030405060708 4D01"
+                + "1112131415161718 09021901AC0202 0102030405060708 01AC0202 0102030405060708 0502676F 06000001 02020608"
+        ),
+        (
+            "an overtaken write",
+            new ReplyBatch(
+                1,
+                [
+                    new()
+                    {
+                        Id = Id,
+                        Attempt = 1,
+                        Status = ReplyStatus.Overtaken,
+                        LaterWrite = new(Token: 3, AgeMs: 4),
+                    },
+                ]
+            ),
+            "0104 0000000000000000 0101 11 111213141516171809 01 00 00 00 0604"
+        ),
+        (
             "every operation",
             new RequestBatch(
                 Boot,

@@ -363,7 +363,11 @@ internal sealed class RandomMessages(Random random)
         {
             TraceParent = NextBool() ? "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" : null,
             PrincipalTag = NextBool() ? (ushort)random.Next(ushort.MaxValue + 1) : default,
+            Arrival = NextBool() ? Arrival() : null,
         };
+
+    private WriteArrival Arrival() =>
+        new(random.NextInt64(), random.Next()) { DepartureUs = random.NextInt64(), ClearedToken = random.NextInt64() };
 
     private Operation Operation() =>
         random.Next(14) switch
@@ -462,6 +466,8 @@ internal sealed class RandomMessages(Random random)
             return reply with { AssignedVersion = Version() };
         if (reply.Status is ReplyStatus.Invalid or ReplyStatus.Denied or ReplyStatus.Suspended or ReplyStatus.SlotUnavailable)
             return reply with { Reason = $"zu groß: {NextUInt64()}" };
+        if (reply.Status == ReplyStatus.Overtaken)
+            return reply with { LaterWrite = new LaterWrite(random.NextInt64(), random.Next()) };
         if (reply.Status != ReplyStatus.Done)
             return reply;
         var expiry = Expiry();

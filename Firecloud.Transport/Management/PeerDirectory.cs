@@ -4,6 +4,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Runtime.CompilerServices;
 using Akka.Actor;
+using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Management;
 
@@ -47,6 +48,7 @@ internal sealed class PeerDirectory
     // The peers that claim each address, oldest first. Writers hold the lock and replace the array.
     private readonly ConcurrentDictionary<Address, PeerIdentity[]> _peers = new();
     private readonly Lock _lock = new();
+    private readonly List<PeerIdentity> _olderPeers = []; // The peers that lack this build's newest protocol version.
     private readonly ConcurrentDictionary<Address, bool> _reachable = new();
     private readonly ConcurrentDictionary<Address, TaskCompletionSource> _nextChanges = new();
     private volatile int _timeoutMultiplier = 1;
@@ -160,7 +162,26 @@ internal sealed class PeerDirectory
     public void Add(PeerIdentity peer)
     {
         lock (_lock)
+        {
             _peers[peer.Address] = [.. _peers.GetValueOrDefault(peer.Address, []), peer];
+            if (peer.Version < VersionRange.Supported.Max)
+                _olderPeers.Add(peer);
+        }
+    }
+
+    /// <summary>Returns true if all connected members, including those of other cells, support a protocol version.</summary>
+    public bool DoMembersSupport(byte version)
+    {
+        lock (_lock)
+        {
+            foreach (var peer in _olderPeers)
+            {
+                var isMember = peer.Member >= 0 || OtherCellMembers.Contains((peer.Address.Host!, peer.Address.Port ?? 0));
+                if (isMember && peer.Version < version)
+                    return false;
+            }
+            return true;
+        }
     }
 
     /// <summary>
@@ -179,6 +200,7 @@ internal sealed class PeerDirectory
     {
         lock (_lock)
         {
+            _olderPeers.RemoveAll(older => ReferenceEquals(older, peer));
             var others = Array.FindAll(_peers.GetValueOrDefault(peer.Address, []), claim => !ReferenceEquals(claim, peer));
             if (others.Length > 0)
                 _peers[peer.Address] = others;

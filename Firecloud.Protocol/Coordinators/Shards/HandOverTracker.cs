@@ -19,6 +19,7 @@ internal sealed class HandOverTracker(ProposerContext context)
     private readonly Dictionary<int, HandOverBatch> _outbox = [];
     private HandOver? _active;
     private Ballot _releasedBallot; // The last log ballot whose holder this coordinator has waited for.
+    private long _claimedMs;
 
     public bool IsActive => _active is not null;
 
@@ -28,6 +29,10 @@ internal sealed class HandOverTracker(ProposerContext context)
     public bool IsSettled => _active is null or { Awaited.IsEmpty: true, IsReleasing: false };
 
     public IReadOnlyList<HeldRequest> Held => _active?.Held ?? [];
+
+    /// <summary>Gets the time until which the previous owner may have started writes, in monotonic milliseconds.</summary>
+    public long OwnerActiveUntilMs =>
+        !_releasedBallot.IsNone && _releasedBallot == LogOwner.HighestSeen ? _claimedMs : context.NowMs;
 
     private ShardOwner LogOwner => context.Log.Owner;
 
@@ -104,6 +109,7 @@ internal sealed class HandOverTracker(ProposerContext context)
     private void SendClaims(MemberSet members, Ballot claim)
     {
         var handOver = GetOrStart();
+        _claimedMs = context.NowMs;
         handOver.Awaited = members;
         handOver.Claimed = LogOwner.HighestSeen;
         foreach (var member in members)

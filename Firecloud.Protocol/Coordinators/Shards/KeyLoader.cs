@@ -228,6 +228,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     private void Load(KeyState state, Record record, bool isDecided)
     {
         state.Latest = record;
+        context.History.OnLoaded(state.Key, owner.Shard, record, context.NowMs);
         state.History = owner.ExpectsRetries ? new RetryHistory(record) : null;
         state.KnownSinceMs = leaseStarts.OnRecordRead(record, owner.Ballot, isDecided);
         if (record.Lock is { } held)

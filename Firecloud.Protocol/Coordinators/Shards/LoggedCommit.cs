@@ -78,6 +78,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
                 continue;
             if (state != slot)
                 _delayMs = Math.Max(_delayMs, Throttle(state, write.Record));
+            context.History.OnWritten(state.Key, pending.Request, state.Latest, write.Record.Value is not null, context.NowMs);
             write.Owner.AcceptLogged(state, write.Record, request!, write.DeltaBase);
             write.Track(state);
         }
@@ -152,6 +153,8 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
             // Overlapping readers must not starve a writer that waits for the key.
             if (state is not { Lock: null, LockQueue: null } && !HasLock(state, version))
                 return false;
+            if (i < commit.SettledReadCount)
+                owner.OnSettled(state, pending.Request);
             state.CommittingReaders++;
             _held.Add(new HeldKey(owner, state, null, null));
         }

@@ -46,6 +46,7 @@ internal sealed class ProposerContext
         LargeValues = previous?.LargeValues;
         ThrottledWrites = previous?.ThrottledWrites ?? 0;
         Leases = previous?.Leases ?? new LeaseClock();
+        History = previous?.History ?? new WriteHistory(boot, limits.MaxCachedKeys, Leases);
         // Release the expiration throttle slowly, because a higher write rate causes more expirations only one TTL later.
         ExpirationThrottle = previous?.ExpirationThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 30_000, maxMsPerItem: 50);
         PurgeThrottle = previous?.PurgeThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 3000, maxMsPerItem: 1);
@@ -115,6 +116,8 @@ internal sealed class ProposerContext
     public long LatestWallMs => WallMs + ClockUncertaintyMs;
 
     public LeaseClock Leases { get; }
+
+    public WriteHistory History { get; }
 
     /// <summary>Gets the throttle for the writes that give a key an expiration time.</summary>
     public WriteThrottle ExpirationThrottle { get; }

@@ -403,9 +403,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Loader.Wait(state, pendingOperation);
     }
 
-    // The cost of a write to a full store depends on the record that it replaces.
+    // The cost of a write to a full store depends on the record that it replaces, and so does whether a write has been overtaken.
     private bool CanWriteBlindly(KeyState state, PendingOperation pending) =>
         _ballot.AllowsBlindWrites
+        && pending.Request.Arrival is not { DepartureUs: > 0 }
         && !context.Reserve.IsActive
         && context.Rules.Moves.AllowsBlindWrites(Role)
         && context.Rules.KeyCache.CanWriteBlindly(pending.Request, pending.IsFirstAttempt, state.PendingPrepare is not null);
@@ -439,7 +440,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Transactions.ReadSpeculatively(state, pendingOperation);
         else if (TryReplyToRetry(state, pendingOperation, confirmed))
             return;
-        else if (Transactions.TryBlock(state, pendingOperation))
+        else if (Transactions.TryBlock(state, pendingOperation) || TryRejectAsOvertaken(state, pendingOperation))
             return;
         else if (operation.Kind == OperationKind.Commit && pendingOperation.IsFirstAttempt)
             context.Log.Add(new LoggedCommit(context, this, state, pendingOperation));
@@ -488,6 +489,23 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // The outcome is unknown, because an earlier attempt may have been applied and then evicted from the deduplication list.
         context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(request, ReplyStatus.Unknown));
         return true;
+    }
+
+    /// <summary>Replies and returns true if the client of a write has left, and the key may have been written since.</summary>
+    public bool TryRejectAsOvertaken(KeyState state, in PendingOperation pending)
+    {
+        if (context.History.FindLaterWrite(pending.Request, Shard, state.Latest!, context.NowMs) is not { } other)
+            return false;
+        var reply = Replies.NotExecuted(pending.Request, ReplyStatus.Overtaken) with { LaterWrite = other };
+        context.Outbox.Reply(pending.Origin, reply);
+        return true;
+    }
+
+    /// <summary>Records that a request has settled a key without changing it, which overtakes the earlier writes too.</summary>
+    public void OnSettled(KeyState state, Request request)
+    {
+        context.History.OnWritten(state.Key, request, state.Latest, storesValue: false, context.NowMs);
+        context.Outbox.Announce(this); // No record shows the next owner that the shard was in use.
     }
 
     /// <summary>Replies and returns true if the stores are full and their reserve cannot take a request's write.</summary>
@@ -601,6 +619,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (pendingOperation is null && record.IsTombstone)
             context.ExpiredValueItems += WriteThrottle.CountItems(state.Latest?.Value);
         context.ContendedKeys.OnWrite(this, state, record, pendingOperation?.Request, context.NowMs);
+        if (pendingOperation is { Request: { Operation.Kind: not OperationKind.Lock } request })
+            context.History.OnWritten(state.Key, request, state.Latest, storesValue: record.Value is not null, context.NowMs);
         if (pendingOperation is { IsFirstAttempt: false } retry)
             state.AddToHistory(new DedupEntry(retry.Request.Id, record.Version, decision.Outcome, decision.Number));
         StartAccept(state, record, pendingOperation, decision, CreateDelta(record, state.DeltaBase)).DelayMs = delayMs;

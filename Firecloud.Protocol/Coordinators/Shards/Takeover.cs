@@ -36,6 +36,8 @@ internal sealed class Takeover(ProposerContext context, CommitLog log)
     public void Start(ShardOwner owner)
     {
         var holdsLog = log.Owner.IsOwner;
+        if (!holdsLog)
+            context.History.EarlierOwners.TakeoverMs = context.HandOvers.OwnerActiveUntilMs;
         TakeBallot(owner);
         if (holdsLog)
             return;
@@ -94,6 +96,7 @@ internal sealed class Takeover(ProposerContext context, CommitLog log)
         if (owner.IsOwner)
             return;
         owner.AcquireBallot();
+        context.History.EarlierOwners.OnBallotAcquired(owner.Shard, owner.Ballot);
         _openings.Add(new Opening(owner) { Confirm = context.Calls.StartConfirm(owner) });
     }
 

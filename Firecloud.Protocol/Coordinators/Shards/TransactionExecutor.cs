@@ -37,7 +37,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     {
         var requested = pending.Request.Operation.Step!.Lock;
         var own = IsRetryOfMemoryLock(state, pending.Request.Operation) ? state.Lock : null;
-        if (own is null && TryBlock(state, pending))
+        if (own is null && (TryBlock(state, pending) || owner.TryRejectAsOvertaken(state, pending)))
             return;
         var latest = own is null ? owner.ExpireIfDue(state) : state.Latest!;
         var version = own?.Version ?? owner.NextVersion();

@@ -47,6 +47,7 @@ internal sealed class RespConnection : IClientContext
     private volatile bool _isDraining;
     private volatile bool _drainsAfterResponse;
     private volatile bool _isBusy;
+    private long _heldUntilMs; // The end of the last switchover pause for which the connection has waited.
     private long _retainedBytes; // The data that a non-pipelined command holds for its response.
 
     public RespConnection(RespServer server, ConnectionContext context, ConnectionSlot slot, RespSession session)
@@ -276,7 +277,9 @@ internal sealed class RespConnection : IClientContext
         {
             await _reader.AdmitAsync();
             IsWaiting = true;
-            var read = await _input.ReadAsync();
+            var reading = _input.ReadAsync();
+            var hasWaited = reading.IsCompleted;
+            var read = await reading;
             IsWaiting = false;
             _isBusy = true;
             if (GetPause() is { } pause && !read.Buffer.IsEmpty)
@@ -285,10 +288,7 @@ internal sealed class RespConnection : IClientContext
                 await WaitForEndOfPauseAsync(pause);
                 continue;
             }
-            // A client that has left continues at another node, where these commands must not undo its later writes.
-            if (Presence.HasLeft(_server.Switchover.LastPause))
-                break;
-            OnInputRead(hasData: !read.Buffer.IsEmpty);
+            var turn = OnInputRead(hasData: !read.Buffer.IsEmpty, hasWaited);
             var isUnauthenticated = Session.User is null;
             var exceedsInputLimit = isUnauthenticated && _input.ExceedsUnauthenticatedLimit(read.Buffer.Length);
             var hasMore = await _reader.ParseAsync(read.Buffer, isUnauthenticated);
@@ -299,10 +299,15 @@ internal sealed class RespConnection : IClientContext
             {
                 if (evictionError is null)
                 {
-                    // Do not move these three calls into an async helper method. Batch.RunAsync usually completes asynchronously,
+                    // Do not move these calls into an async helper method. Batch.RunAsync usually completes asynchronously,
                     // so the helper would allocate a state machine for every batch.
+                    if (turn is not null)
+                        await turn.Start.Task;
                     await ExecuteAsync();
-                    await Batch.RunAsync();
+                    var running = Batch.RunAsync();
+                    turn?.Submitted.SetResult();
+                    await running;
+                    turn?.Completed.SetResult();
                     await WriteResponsesAsync();
                 }
             }
@@ -339,11 +344,16 @@ internal sealed class RespConnection : IClientContext
         }
     }
 
-    private void OnInputRead(bool hasData)
+    // Returns the turn for which the commands must wait after a pause, or null.
+    private ResumeOrder.Turn? OnInputRead(bool hasData, bool hasWaited)
     {
-        if (hasData)
-            Presence.OnReceived();
         Session.LastActivityMs = Server.Time.MonotonicMs();
+        if (!hasData)
+            return null;
+        Presence.OnReceived(hasWaited);
+        var nowMs = Server.Node.Time.MonotonicMs();
+        var resumedMs = Math.Max(Server.Node.Interruptions.GetPause(nowMs)?.EndMs ?? 0, _heldUntilMs);
+        return _server.ResumeOrder.Join(Presence, Session.Id, resumedMs, nowMs);
     }
 
     private void RejectHttpRequest()
@@ -393,6 +403,7 @@ internal sealed class RespConnection : IClientContext
     {
         _isBusy = false;
         await _reader.ReadAheadDuringAsync(pause.Ended);
+        _heldUntilMs = Server.Node.Time.MonotonicMs();
         _isBusy = true;
     }
 

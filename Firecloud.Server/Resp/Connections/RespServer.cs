@@ -98,6 +98,8 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
 
     public Switchover Switchover { get; }
 
+    public ResumeOrder ResumeOrder { get; } = new();
+
     public override IEnumerable<RespConnection> Connections => _clients.Select(pair => pair.Value);
 
     /// <summary>Gets the limiter for authenticated and unauthenticated connections.</summary>

@@ -1,6 +1,5 @@
 using Akka.Event;
 using Firecloud.Actors.Runtime;
-using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Switchovers;
@@ -20,16 +19,11 @@ internal sealed class Switchover(RespServer server, ConnectionDrain drain)
     private readonly TaskCompletionSource _stopRequested = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly TaskCompletionSource _closed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile ClientPause? _pause = new(); // The listeners accept clients before RunAsync is called.
-    private volatile Interruption? _lastPause;
-    private long _pauseStartMs;
     private volatile StopRequest _stop;
     private RedisListeners _advertised = RedisListeners.None;
 
     /// <summary>Gets the pause that is in progress, or null.</summary>
     public ClientPause? Pause => _pause;
-
-    /// <summary>Gets the latest pause that has ended, or null.</summary>
-    public Interruption? LastPause => _lastPause;
 
     /// <summary>Gets a value indicating whether the Redis listener is closing its connections and accepts no new ones.</summary>
     public bool IsClosing => drain.RefusesClients;
@@ -42,7 +36,6 @@ internal sealed class Switchover(RespServer server, ConnectionDrain drain)
     public async Task RunAsync(RedisListeners listeners, CancellationToken stopping)
     {
         var role = new PrimaryRole(NowMs, server.Settings.OutageGraceMs);
-        _pauseStartMs = server.Node.Time.MonotonicMs();
         try
         {
             while (!stopping.IsCancellationRequested)
@@ -120,15 +113,11 @@ internal sealed class Switchover(RespServer server, ConnectionDrain drain)
     {
         if (!isPaused)
         {
-            if (_pause is not null)
-                _lastPause = new Interruption(_pauseStartMs, server.Node.Time.MonotonicMs());
             Interlocked.Exchange(ref _pause, null)?.End();
             return;
         }
         if (_pause?.SplitsPipelines == splitsPipelines)
             return;
-        if (_pause is null)
-            _pauseStartMs = server.Node.Time.MonotonicMs();
         _pause ??= new ClientPause();
         _pause.SplitsPipelines = splitsPipelines;
         // A connection marks itself as busy and then checks for a pause. With this barrier, it needs no fence of its own.

@@ -75,7 +75,7 @@ internal abstract class BlockingCommand(CommandCall call)
             using (await call.Account.BeginStepAsync(call.GetStepCost()))
             {
                 // The client may have exited, in which case a popped element would be lost.
-                if (Client.HasInputEnded || Client.Presence.MayHaveLeft())
+                if (Client.HasInputEnded || Client.Presence.HasClosed || Client.Presence.MayHaveLeft())
                     return Disconnect();
                 attempt = Plan(spec);
                 // Even a read runs in a group, so that the readers that wake together share it.

@@ -92,13 +92,13 @@ internal sealed class GroupExecutor(ServerContext server)
         // Requests in a connection's fair-queuing flow are discarded on disconnect. Unlock requests must still be sent, so they
         // use a separate flow.
         var sharedFlow = new Flow(user) { IsNoTouch = IsNoTouch(group) };
-        var flow = group.Pipelines is [RespPipeline only] ? only.Client.Account.Flow : sharedFlow;
+        var ownFlow = group.Pipelines is [RespPipeline only] ? only.Client.Account.Flow : null;
         using var renewalTimer = group.NeedsRenewals ? new PeriodicTimer(RenewalInterval) : null;
         if (renewalTimer is not null)
             _ = RenewLocksAsync(group, renewalTimer, sharedFlow);
         try
         {
-            foreach (var phase in group.Run(phases => _ = FinishAsync(group, phases, sharedFlow)))
+            foreach (var phase in group.Run(phases => _ = FinishAsync(group, phases, GetFinishFlow(group, sharedFlow))))
             {
                 if (phase == Phase.Evaluation)
                     await ((RespPipeline)group.Current.Pipeline).EvaluateAsync(
@@ -107,10 +107,10 @@ internal sealed class GroupExecutor(ServerContext server)
                     );
                 else if (phase == Phase.Publication)
                     await MessagePublisher.SendAsync(server, [.. group.Publishers.SelectMany(c => ((StoreCommand)c).Messages)]);
-                else if (phase.IsCommit)
-                    await SendAsync(phase, new Flow(user) { Client = new Writers(group.GetWriters()) });
+                else if (phase.IsCancellable && ownFlow is not null)
+                    await SendAsync(phase, ownFlow);
                 else
-                    await SendBeforeCommitAsync(group, phase, phase.IsCancellable ? flow : sharedFlow);
+                    await SendAsync(phase, GetFlow(group, phase, sharedFlow));
                 ApplyBackpressure(group, phase);
             }
         }
@@ -137,14 +137,14 @@ internal sealed class GroupExecutor(ServerContext server)
         return true;
     }
 
-    // The gateway notices only the delay of the commit itself.
-    private async Task SendBeforeCommitAsync(CommandGroup group, Phase phase, Flow flow)
-    {
-        var startMs = server.Node.Time.MonotonicMs();
-        await SendAsync(phase, flow);
-        if (server.Node.Time.MonotonicMs() - startMs >= Interruptions.ThresholdMs)
-            new Writers(group.Pipelines).OnDelayed();
-    }
+    // A transaction that removes its locks before it has a result is about to start another attempt.
+    private static Flow GetFlow(CommandGroup group, Phase phase, Flow shared) =>
+        phase.Requests is [(_, { Kind: OperationKind.Finish }), ..]
+            ? shared.For(GroupClients.Aborted)
+            : shared.For(new GroupClients(group.GetCurrentPipelines(), phase.IsCommit));
+
+    private static Flow GetFinishFlow(CommandGroup group, Flow shared) =>
+        shared.For(group.IsAborted ? GroupClients.Aborted : new GroupClients(group.GetCurrentPipelines(), isCommit: false));
 
     private async Task RenewLocksAsync(CommandGroup group, PeriodicTimer timer, Flow flow)
     {
@@ -167,17 +167,5 @@ internal sealed class GroupExecutor(ServerContext server)
             await SendAsync(phases.Current, flow);
             ApplyBackpressure(group, phases.Current);
         } while (phases.MoveNext());
-    }
-
-    // A shared commit is abandoned if any of its clients may have disconnected. The other clients' commands are then retried.
-    private sealed class Writers(IReadOnlyList<Pipeline> pipelines) : IRemoteClient
-    {
-        public bool MayHaveLeft() => pipelines.Any(static pipeline => ((RespPipeline)pipeline).Client.Presence.MayHaveLeft());
-
-        public void OnDelayed()
-        {
-            foreach (var pipeline in pipelines)
-                ((RespPipeline)pipeline).Client.Presence.OnDelayed();
-        }
     }
 }

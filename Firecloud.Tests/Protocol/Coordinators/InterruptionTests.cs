@@ -32,32 +32,73 @@ public class InterruptionTests
     }
 
     [Theory]
-    [InlineData(ShortMs, true, true)]
-    [InlineData(LongMs, false, true)]
-    [InlineData(LongMs, true, false)]
-    public void Write_that_is_submitted_after_a_pause_starts_unless_its_client_has_left(int pauseMs, bool hasClosed, bool starts)
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Write_that_is_submitted_after_a_pause_states_whether_its_client_has_left(bool hasClosed)
     {
         var client = new Client(this) { HasClosed = hasClosed };
-        Pause(pauseMs);
+        Pause(LongMs);
+        Submit(client);
+        var expected = new WriteArrival(client.ArrivedUs, LongMs) { DepartureUs = hasClosed ? client.ArrivedUs : 0 };
+        Assert.Equal(expected, Assert.Single(TakeRequests()).Arrival);
+    }
+
+    [Theory]
+    [InlineData(LongMs - 100, true)]
+    [InlineData(LongMs + 100, false)]
+    public void Write_of_a_departed_client_is_refused_only_if_the_other_write_arrived_later(int otherAgeMs, bool isRefused)
+    {
+        var client = new Client(this) { HasClosed = true };
+        Pause(LongMs);
         var call = Submit(client);
-        Assert.Equal(starts ? 1 : 0, TakeRequests().Count);
-        Assert.Equal(!starts, call.Task is { IsCompleted: true } && GatewayHarness.GetResult(call).Kind == ResultKind.Refused);
+
+        RejectAsOvertaken(Assert.Single(TakeRequests()), new LaterWrite(Token: 5, otherAgeMs));
+
+        Assert.Equal(isRefused, call.Task.IsCompleted && GatewayHarness.GetResult(call) == FailureResults.Overtaken);
+        Assert.Equal(isRefused ? [] : [5L], TakeRequests().Select(request => request.Arrival!.ClearedToken));
     }
 
     [Fact]
-    public void Fence_replaces_a_queued_attempt_when_the_client_leaves_during_a_pause()
+    public void Write_of_a_departed_client_is_refused_while_a_member_cannot_check_it()
+    {
+        _node.Gateway.SendsArrivals = false;
+        Submit(new Client(this));
+        Assert.Null(Assert.Single(TakeRequests()).Arrival);
+
+        var call = Submit(new Client(this) { HasClosed = true });
+        Assert.Empty(TakeRequests());
+        Assert.Equal(ResultKind.Refused, GatewayHarness.GetResult(call).Kind);
+    }
+
+    [Fact]
+    public void Write_of_a_departed_client_is_sent_before_later_writes_of_its_key()
+    {
+        var earlier = new Client(this) { HasClosed = true };
+        Pause(50);
+        var later = new Client(this);
+        Submit(later);
+        Submit(earlier);
+        Assert.Equal([earlier.ArrivedUs, later.ArrivedUs], TakeRequests().Select(request => request.Arrival!.ArrivedUs));
+    }
+
+    [Fact]
+    public void Checked_attempt_replaces_a_queued_one_when_the_client_leaves_during_a_pause()
     {
         var client = new Client(this);
         var call = Submit(client);
         client.HasClosed = true;
         Pause(LongMs);
+        var retry = Assert.Single(TakeRequests());
+        Assert.Equal((client.ArrivedUs, 2), (retry.Arrival!.DepartureUs, retry.Attempt));
+
+        RejectAsOvertaken(retry, new LaterWrite(Token: 0, AgeMs: 0));
         var fence = Assert.Single(TakeRequests());
-        Assert.Equal((true, 2), (fence.Operation.IsFence, fence.Attempt));
+        Assert.Equal((true, 3), (fence.Operation.IsFence, fence.Attempt));
 
         var reply = new Reply
         {
             Id = fence.Id,
-            Attempt = 2,
+            Attempt = 3,
             Status = ReplyStatus.Done,
             IsOutcomeRecorded = true,
         };
@@ -76,13 +117,14 @@ public class InterruptionTests
         Assert.Single(TakeRequests());
         client.HasClosed = true;
         Pause(LongMs);
+        RejectAsOvertaken(Assert.Single(TakeRequests()), new LaterWrite(Token: 0, AgeMs: 0));
         var fence = Assert.Single(TakeRequests());
         Assert.False(fence.Operation.Decide(Firecloud.Protocol.Model.Record.None).Writes);
 
         var reply = new Reply
         {
             Id = fence.Id,
-            Attempt = 2,
+            Attempt = fence.Attempt,
             Status = ReplyStatus.Done,
             Outcome = wasApplied ? Outcome.Applied : Outcome.NotMatched,
             IsOutcomeRecorded = true,
@@ -107,15 +149,13 @@ public class InterruptionTests
         Assert.False(call.Task.IsCompleted);
     }
 
-    [Theory]
-    [InlineData(ShortMs, true, false)]
-    [InlineData(LongMs, false, false)]
-    [InlineData(LongMs, true, true)]
-    public void Write_that_waits_for_a_slow_owner_is_fenced_if_its_client_has_closed(int waitMs, bool hasClosed, bool isFenced)
+    [Fact]
+    public void Write_of_a_closed_client_keeps_waiting_for_a_slow_owner()
     {
-        Submit(new Client(this) { HasClosed = hasClosed });
+        var call = Submit(new Client(this) { HasClosed = true });
         Assert.Single(TakeRequests());
-        Assert.Equal(isFenced, Run(waitMs).Exists(request => request.Operation.IsFence));
+        Assert.Empty(Run(LongMs));
+        Assert.False(call.Task.IsCompleted);
     }
 
     [Fact]
@@ -144,6 +184,19 @@ public class InterruptionTests
         _serial++;
         _node.TryHandle(new RequestBatch(55, _serial, [request]), new ReplyTarget("client"));
         return TakeRequests().Count > 0;
+    }
+
+    private void RejectAsOvertaken(Request request, LaterWrite other)
+    {
+        var reply = new Reply
+        {
+            Id = request.Id,
+            Attempt = request.Attempt,
+            Status = ReplyStatus.Overtaken,
+            Ballot = OwnerBallot,
+            LaterWrite = other,
+        };
+        _node.Gateway.OnReply(0, reply);
     }
 
     private PendingCall Submit(Client? client, Operation? operation = null)
@@ -183,15 +236,10 @@ public class InterruptionTests
 
         public bool HasClosed { get; set; }
 
-        public bool HasLeft { get; private set; }
+        public long ArrivedUs => _receivedMs * 1000;
 
-        public void OnDelayed() => HasLeft = HasClosed;
+        public bool MayHaveLeft() => test._node.Interruptions.HasWaitedThroughOutage(_receivedMs);
 
-        public bool MayHaveLeft()
-        {
-            var interruptions = test._node.Interruptions;
-            var wasPaused = interruptions.GetPause(test._nowMs) is not null;
-            return HasLeft || interruptions.HasWaitedThroughOutage(_receivedMs) || (wasPaused && HasClosed);
-        }
+        public long GetDepartureUs(long nowMs) => HasClosed ? ArrivedUs : 0;
     }
 }

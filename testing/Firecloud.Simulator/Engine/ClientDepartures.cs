@@ -82,11 +82,10 @@ internal sealed class ClientDepartures(Simulation simulation, FaultInjector faul
 
         public bool HasClosed { get; set; }
 
-        public bool MayHaveLeft()
-        {
-            var interruptions = node.Coordinator!.Interruptions;
-            var wasPaused = interruptions.GetPause(node.ClockMs)?.EndMs >= _sentMs;
-            return interruptions.HasWaitedThroughOutage(_sentMs) || (wasPaused && HasClosed);
-        }
+        public long ArrivedUs { get; } = node.Coordinator?.Interruptions.CreateArrivalUs(node.ClockMs) ?? 0;
+
+        public bool MayHaveLeft() => node.Coordinator!.Interruptions.HasWaitedThroughOutage(_sentMs);
+
+        public long GetDepartureUs(long nowMs) => HasClosed ? ArrivedUs : 0;
     }
 }

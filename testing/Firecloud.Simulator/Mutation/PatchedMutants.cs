@@ -23,9 +23,9 @@ internal static class PatchedMutants
         ),
         Create(
             "RunWriteOfDepartedClient",
-            "A resumed node starts the write of a client that has left during the pause.",
+            "An owner executes the write of a client that has left, although a later write has overtaken it.",
             LateWriteSwarms.DepartedClients,
-            new Patch("Interruption(awakeUntilMs - ThresholdMs, nowMs) : [|_pause|]", "null")
+            new Patch("if ([|request.Arrival is not { DepartureUs: > 0 } arrival|] ||", "request.Arrival is not { DepartureUs: < 0 } arrival")
         ),
         Create(
             "RetryAfterOutage",

@@ -39,6 +39,24 @@ internal static class SettlementMutants
         {
             UnitTest = "Preferred_member_replaces_a_failed_owner_without_a_request",
         },
+        PatchedMutants.Create(
+            "EarlierOwnerOvertakesNothing",
+            "An owner ignores the records of earlier owners when it looks for a later write.",
+            LateWriteSwarms.DepartedClients,
+            new Patch("[|context.History.OnLoaded(state.Key, owner.Shard, record, context.NowMs);|]", "")
+        ) with
+        {
+            UnitTest = "Write_of_an_earlier_owner_counts_from_the_takeover",
+        },
+        PatchedMutants.Create(
+            "SettlingOvertakesNothing",
+            "A write that changes nothing does not stop the write of a client that has left.",
+            LateWriteSwarms.DepartedClients,
+            new Patch("[|owner.OnSettled(state, pending.Request);|] if (owner.Settler.Start", "")
+        ) with
+        {
+            UnitTest = "Write_that_changes_nothing_overtakes_the_write_of_a_departed_client",
+        },
     ];
 
     private static Mutant Create<T>(Swarm swarm)

@@ -1,0 +1,138 @@
+// The history tells an owner whether a key has been written or settled since a client left. Its times are estimates that are never
+// too early, so a gap in the history can stop a write needlessly, but never lets it undo a later one. See "Overtaken writes" in
+// docs/internals/protocol.md.
+using System.Numerics;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Coordinators.Shards;
+
+/// <summary>Remembers when the latest write of each recently written key arrived. It outlives ballots and epochs.</summary>
+/// <param name="boot">The boot ID in the ballots of this coordinator.</param>
+/// <param name="maxCachedKeys">The capacity of the key cache, which determines the size of the history.</param>
+/// <param name="ownVersions">The times of the versions that this coordinator has assigned.</param>
+internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock ownVersions)
+{
+    private const int MinEntries = 4;
+    private const int MaxEntries = 1 << 17;
+
+    private Entry[]? _entries;
+
+    public EarlierOwners EarlierOwners { get; } = new();
+
+    /// <summary>Records a request that has written or settled a key.</summary>
+    /// <param name="key">The key, which differs from the key of the request for a commit.</param>
+    /// <param name="request">The request.</param>
+    /// <param name="previous">The key's record before the request, or null if it is unknown.</param>
+    /// <param name="storesValue">True if the request leaves a record that shows the write even after a purge of tombstones.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    public void OnWritten(Key key, Request request, Record? previous, bool storesValue, long nowMs)
+    {
+        if (!IsTracked(key))
+            return;
+        var arrivedMs = nowMs - (request.Arrival?.AgeMs ?? 0);
+        ref var entry = ref GetOrAdd(key, previous, arrivedMs, nowMs);
+        if (previous is null)
+            entry.AddOther(EarlierOwners.TakeoverMs);
+        entry.IsUntraced = !storesValue;
+        if (request.Arrival is not { } arrival)
+        {
+            entry.AddOther(arrivedMs);
+            return;
+        }
+        if (entry.Gateway != request.Id.Client)
+        {
+            entry.OtherMs = entry.LatestMs;
+            entry.Gateway = request.Id.Client;
+            entry.GatewayUs = 0;
+        }
+        entry.GatewayUs = Math.Max(entry.GatewayUs, arrival.ArrivedUs);
+        entry.LatestMs = Math.Max(entry.LatestMs, arrivedMs);
+    }
+
+    /// <summary>Records the write of an earlier owner, before this owner can replace its version.</summary>
+    public void OnLoaded(Key key, int shard, Record record, long nowMs)
+    {
+        var version = GetLastWrite(record);
+        if (version.IsNone || version.Ballot.Boot == boot || !IsTracked(key))
+            return;
+        var writtenMs = EarlierOwners.GetWrittenByMs(shard, version, nowMs);
+        GetOrAdd(key, record, writtenMs, nowMs).AddOther(writtenMs);
+    }
+
+    /// <summary>Returns the write that may have overtaken a request, or null if the request may execute.</summary>
+    public LaterWrite? FindLaterWrite(Request request, int shard, Record record, long nowMs)
+    {
+        if (request.Arrival is not { DepartureUs: > 0 } arrival || !IsTracked(request.Key))
+            return null;
+        ref var entry = ref GetOrAdd(request.Key, record, knownMs: 0, nowMs);
+        var isOwnGateway = entry.Gateway == request.Id.Client;
+        if (isOwnGateway && entry.GatewayUs > arrival.DepartureUs)
+            return new LaterWrite(Token: 0, AgeMs: 0);
+        // Only the gateway can compare this time with the departure, because the delay of its request is unknown here.
+        var otherMs = Math.Max(isOwnGateway ? entry.OtherMs : entry.LatestMs, EarlierOwners.GetUnknownUntilMs(shard));
+        return otherMs == arrival.ClearedToken ? null : new LaterWrite(otherMs, (int)Math.Clamp(nowMs - otherMs, 0, int.MaxValue));
+    }
+
+    // Unrelated transactions reuse a commit slot, and a page is written only once.
+    private static bool IsTracked(Key key) => !TransactionKeys.IsSlot(key.Span) && !PageKeys.Contains(key.Span);
+
+    private static RecordVersion GetLastWrite(Record record) => record.Exists ? record.Version : record.DedupWatermark;
+
+    // The caller records a write at knownMs, which makes the earlier history of the key irrelevant.
+    private ref Entry GetOrAdd(Key key, Record? record, long knownMs, long nowMs)
+    {
+        _entries ??= new Entry[BitOperations.RoundUpToPowerOf2((uint)Math.Clamp(maxCachedKeys / 4, MinEntries, MaxEntries))];
+        ref var entry = ref _entries[(int)key.Hash & (_entries.Length - 1)];
+        if (entry.KeyHash == key.Hash)
+            return ref entry;
+        var hadKeyUntilMs = entry.EvictedMs;
+        var earlierMs = hadKeyUntilMs <= knownMs ? 0 : Math.Max(entry.UntracedMs, GetWrittenByMs(record, hadKeyUntilMs, nowMs));
+        entry = new Entry
+        {
+            KeyHash = key.Hash,
+            LatestMs = earlierMs,
+            OtherMs = earlierMs,
+            EvictedMs = Math.Max(entry.EvictedMs, entry.LatestMs),
+            UntracedMs = entry.IsUntraced ? Math.Max(entry.UntracedMs, entry.LatestMs) : entry.UntracedMs,
+        };
+        return ref entry;
+    }
+
+    private long GetWrittenByMs(Record? record, long maxMs, long nowMs)
+    {
+        if (record is null)
+            return maxMs;
+        if (!record.Exists)
+            return 0;
+        var isOwn = record.Version.Ballot.Boot == boot;
+        return isOwn ? Math.Min(maxMs, ownVersions.GetAssignedByMs(record.Version.Sequence, nowMs)) : maxMs;
+    }
+
+    // Times in milliseconds are on this node's monotonic clock, and 0 means never.
+    private struct Entry
+    {
+        public ulong KeyHash;
+
+        // The latest arrival of any write of the key.
+        public long LatestMs;
+
+        // The gateway of the last write, and the latest arrival there on its own clock, which orders its writes exactly.
+        public ulong Gateway;
+        public long GatewayUs;
+
+        // The latest arrival at any other gateway.
+        public long OtherMs;
+
+        // The latest arrival among the keys that this entry has held before, and among those whose write has left no value.
+        public long EvictedMs;
+        public long UntracedMs;
+        public bool IsUntraced;
+
+        public void AddOther(long arrivedMs)
+        {
+            OtherMs = Math.Max(OtherMs, arrivedMs);
+            LatestMs = Math.Max(LatestMs, arrivedMs);
+        }
+    }
+}

@@ -1,0 +1,60 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Gateways;
+
+/// <summary>The gateway's part of the rule under "Overtaken writes" in docs/internals/protocol.md.</summary>
+internal static class DepartedWrites
+{
+    // The monotonic clocks of the gateway and the owner advance in steps of a few milliseconds.
+    private const int ClockToleranceMs = 10;
+
+    /// <summary>Returns the time at which the client of a write was last waiting, or 0 if the write needs no check.</summary>
+    public static long GetDepartureUs(PendingRequest pending, long nowMs)
+    {
+        // A transaction is checked when it locks its keys. From then on, no write can overtake it.
+        var isChecked =
+            pending is { IsFenced: false, Operation: { IsRead: false, IsFence: false, Kind: not OperationKind.Finish } }
+            && pending.Flow.Client is not null
+            && !TransactionKeys.IsSlot(pending.Key.Span);
+        return isChecked ? pending.Flow.Client!.GetDepartureUs(nowMs) : 0;
+    }
+
+    /// <summary>Returns the arrival of a request that writes or settles a key, or null if it does neither.</summary>
+    public static WriteArrival? CreateArrival(PendingRequest pending, long nowMs)
+    {
+        var mayWrite = !pending.Operation.IsRead || pending.Operation.SettlesKey;
+        if (!mayWrite || pending.Flow.Client is not { ArrivedUs: > 0 and var arrivedUs })
+            return null;
+        return new WriteArrival(arrivedUs, (int)Math.Clamp(nowMs - (arrivedUs / 1000), 0, int.MaxValue))
+        {
+            DepartureUs = GetDepartureUs(pending, nowMs),
+            ClearedToken = pending.ClearedToken,
+        };
+    }
+
+    /// <summary>Returns true unless the write that an owner has reported arrived before the client left.</summary>
+    public static bool IsOvertaken(PendingRequest pending, LaterWrite other, long nowMs)
+    {
+        var departureUs = GetDepartureUs(pending, nowMs);
+        return departureUs > 0 && (other.Token == 0 || nowMs - other.AgeMs + ClockToleranceMs > departureUs / 1000);
+    }
+
+    /// <summary>
+    /// Adds an attempt to an outbox. Retries are sent in any order, so the write of a client that has left moves ahead of the
+    /// writes that would overtake it.
+    /// </summary>
+    public static void Enqueue(List<Request> outbox, Request request)
+    {
+        var index = outbox.Count;
+        if (request is { Arrival: { DepartureUs: > 0 } arrival, Operation.Step: null })
+        {
+            for (var i = outbox.Count - 1; i >= 0 && outbox[i].Id != request.Id; i--)
+            {
+                if (outbox[i].Arrival?.ArrivedUs > arrival.ArrivedUs && outbox[i].Key == request.Key)
+                    index = i;
+            }
+        }
+        outbox.Insert(index, request);
+    }
+}

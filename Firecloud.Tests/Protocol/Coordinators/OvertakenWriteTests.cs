@@ -1,0 +1,147 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol.Coordinators;
+
+/// <summary>Tests which writes an owner reports as having overtaken the write of a client that has left.</summary>
+public sealed class OvertakenWriteTests
+{
+    private const ulong OwnGateway = 7;
+    private const ulong OtherGateway = 8;
+    private const long StartMs = 100_000;
+
+    private readonly ReplicaSet _replicas = new();
+    private OwnerHarness _owner;
+    private long _nowMs = StartMs;
+    private ulong _number;
+
+    public OvertakenWriteTests() => _owner = CreateOwner(self: 0);
+
+    [Fact]
+    public void Owner_executes_the_write_of_a_departed_client_on_a_key_that_was_never_written() =>
+        Assert.Equal(ReplyStatus.Done, RunDeparted(departureMs: StartMs).Status);
+
+    [Theory]
+    [InlineData(-1, false)]
+    [InlineData(0, false)]
+    [InlineData(1, true)]
+    public void Owner_orders_the_writes_of_one_gateway_by_their_arrival(int offsetMs, bool isOvertaken)
+    {
+        Advance(1000);
+        Run(OwnGateway, Operation.Increment(1), arrivedMs: StartMs + offsetMs);
+        Assert.Equal(isOvertaken ? ReplyStatus.Overtaken : ReplyStatus.Done, RunDeparted(departureMs: StartMs).Status);
+    }
+
+    [Fact]
+    public void Owner_reports_the_age_of_the_write_of_another_gateway_until_it_is_cleared()
+    {
+        Advance(1000);
+        Run(OtherGateway, Make.Put("other"), arrivedMs: _nowMs - 300);
+        Advance(200);
+
+        var other = RunDeparted(departureMs: _nowMs - 100).LaterWrite!;
+        Assert.Equal(500, other.AgeMs);
+        Assert.Equal(ReplyStatus.Done, RunDeparted(departureMs: _nowMs - 100, other.Token).Status);
+
+        Run(OtherGateway, Make.Put("newer"), arrivedMs: _nowMs);
+        Assert.Equal(0, RunDeparted(departureMs: _nowMs - 100, other.Token).LaterWrite!.AgeMs);
+    }
+
+    [Fact]
+    public void Write_that_changes_nothing_overtakes_the_write_of_a_departed_client()
+    {
+        Advance(1000);
+        Run(OtherGateway, Operation.CompareAndSet(Make.Bytes("absent"), Make.Bytes("unused")), arrivedMs: _nowMs);
+        Assert.Equal(0, RunDeparted(departureMs: StartMs).LaterWrite?.AgeMs);
+    }
+
+    [Fact]
+    public void Get_does_not_overtake_the_write_of_a_departed_client()
+    {
+        Advance(1000);
+        Run(OtherGateway, Operation.Get, arrivedMs: _nowMs);
+        Assert.Equal(ReplyStatus.Done, RunDeparted(departureMs: StartMs).Status);
+    }
+
+    [Fact]
+    public void Write_of_an_earlier_owner_counts_from_the_takeover()
+    {
+        Run(OtherGateway, Make.Put("other"), arrivedMs: _nowMs);
+        Advance(1000);
+        _owner = CreateOwner(self: 1, above: _owner.Ballot);
+        Advance(200);
+        Assert.Equal(200, RunDeparted(departureMs: StartMs).LaterWrite?.AgeMs);
+    }
+
+    [Fact]
+    public void Write_of_an_earlier_owner_counts_from_its_announcement()
+    {
+        var written = Run(OtherGateway, Make.Put("other"), arrivedMs: _nowMs).Chosen;
+        var successor = new OwnerHarness(_replicas, self: 1);
+        successor.Proposer.Context.History.EarlierOwners.OnAnnouncement(new Announcement(0, _owner.Ballot, written), _nowMs);
+        _nowMs += 3000;
+        successor.Proposer.OnTick(_nowMs);
+        _owner = successor.BecomeOwner(above: _owner.Ballot);
+        Assert.Equal(3000, RunDeparted(departureMs: _nowMs - 1000).LaterWrite?.AgeMs);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Write_still_overtakes_after_other_keys_have_displaced_it_from_the_history(bool isDelete)
+    {
+        _owner = CreateOwner(self: 1, above: _owner.Ballot, maxCachedKeys: 16);
+        Advance(1000);
+        Run(OtherGateway, isDelete ? Operation.Delete() : Make.Put("other"), arrivedMs: _nowMs);
+        for (var i = 0; i < 100; i++)
+            Run(OtherGateway, Make.Put("unrelated"), arrivedMs: _nowMs, new Key($"key{i}"));
+        Assert.Equal(0, RunDeparted(departureMs: StartMs).LaterWrite?.AgeMs);
+    }
+
+    [Fact]
+    public void Writes_of_other_keys_do_not_overtake_when_the_history_is_full()
+    {
+        _owner = CreateOwner(self: 1, above: _owner.Ballot, maxCachedKeys: 16);
+        Advance(1000);
+        for (var i = 0; i < 100; i++)
+            Run(OtherGateway, Make.Put("unrelated"), arrivedMs: _nowMs, new Key($"key{i}"));
+        Assert.Equal(ReplyStatus.Done, RunDeparted(departureMs: StartMs).Status);
+    }
+
+    private OwnerHarness CreateOwner(int self, Ballot above = default, int maxCachedKeys = 1000)
+    {
+        var owner = new OwnerHarness(_replicas, self, OwnerHarness.LimitsWithCache(maxCachedKeys));
+        owner.Proposer.OnTick(_nowMs);
+        return owner.BecomeOwner(above);
+    }
+
+    private void Advance(int durationMs)
+    {
+        _nowMs += durationMs;
+        _owner.Proposer.OnTick(_nowMs);
+    }
+
+    private Reply Run(ulong gateway, Operation operation, long arrivedMs, Key? key = null) =>
+        Run(gateway, operation, new WriteArrival(arrivedMs * 1000, (int)(_nowMs - arrivedMs)), key);
+
+    private Reply RunDeparted(long departureMs, long clearedToken = 0)
+    {
+        var arrival = new WriteArrival(departureMs * 1000, (int)(_nowMs - departureMs))
+        {
+            DepartureUs = departureMs * 1000,
+            ClearedToken = clearedToken,
+        };
+        return Run(OwnGateway, Make.Put("delayed"), arrival, key: null);
+    }
+
+    private Reply Run(ulong gateway, Operation operation, WriteArrival arrival, Key? key)
+    {
+        _number++;
+        var id = new RequestId(gateway, _number);
+        _owner.Submit(Make.Request(_number, operation, _owner.Ballot, key: key) with { Id = id, Arrival = arrival });
+        _owner.DeliverAll();
+        return _owner.Replies.Last(reply => reply.Id == id);
+    }
+}
