@@ -78,7 +78,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
                 continue;
             if (state != slot)
                 _delayMs = Math.Max(_delayMs, Throttle(state, write.Record));
-            context.History.OnWritten(state.Key, pending.Request, state.Latest, write.Record.Value is not null, context.NowMs);
+            context.History.OnWritten(state.Key, pending.Request, state.Latest, storesRecord: true, context.NowMs);
             write.Owner.AcceptLogged(state, write.Record, request!, write.DeltaBase);
             write.Track(state);
         }

@@ -24,9 +24,9 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
     /// <param name="key">The key, which differs from the key of the request for a commit.</param>
     /// <param name="request">The request.</param>
     /// <param name="previous">The key's record before the request, or null if it is unknown.</param>
-    /// <param name="storesValue">True if the request leaves a record that shows the write even after a purge of tombstones.</param>
+    /// <param name="storesRecord">False if the request has only settled the key, so that no version shows it.</param>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
-    public void OnWritten(Key key, Request request, Record? previous, bool storesValue, long nowMs)
+    public void OnWritten(Key key, Request request, Record? previous, bool storesRecord, long nowMs)
     {
         if (!IsTracked(key))
             return;
@@ -34,7 +34,7 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         ref var entry = ref GetOrAdd(key, previous, arrivedMs, nowMs);
         if (previous is null)
             entry.AddOther(EarlierOwners.TakeoverMs);
-        entry.IsUntraced = !storesValue;
+        entry.IsUntraced = !storesRecord;
         if (request.Arrival is not { } arrival)
         {
             entry.AddOther(arrivedMs);
@@ -77,6 +77,7 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
     // Unrelated transactions reuse a commit slot, and a page is written only once.
     private static bool IsTracked(Key key) => !TransactionKeys.IsSlot(key.Span) && !PageKeys.Contains(key.Span);
 
+    // A key without a record may have had a tombstone, which the purge watermark covers.
     private static RecordVersion GetLastWrite(Record record) => record.Exists ? record.Version : record.DedupWatermark;
 
     // The caller records a write at knownMs, which makes the earlier history of the key irrelevant.
@@ -103,10 +104,10 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
     {
         if (record is null)
             return maxMs;
-        if (!record.Exists)
+        var version = GetLastWrite(record);
+        if (version.IsNone)
             return 0;
-        var isOwn = record.Version.Ballot.Boot == boot;
-        return isOwn ? Math.Min(maxMs, ownVersions.GetAssignedByMs(record.Version.Sequence, nowMs)) : maxMs;
+        return version.Ballot.Boot == boot ? Math.Min(maxMs, ownVersions.GetAssignedByMs(version.Sequence, nowMs)) : maxMs;
     }
 
     // Times in milliseconds are on this node's monotonic clock, and 0 means never.
@@ -124,7 +125,7 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         // The latest arrival at any other gateway.
         public long OtherMs;
 
-        // The latest arrival among the keys that this entry has held before, and among those whose write has left no value.
+        // The latest arrival among the keys that this entry has held before, and among those that were only settled.
         public long EvictedMs;
         public long UntracedMs;
         public bool IsUntraced;
