@@ -26,7 +26,7 @@ suite=default filter="Category!=Soak&Category!=Extended&Category!=Latency" insta
 for option in "$@"; do
     case "$option" in
         --all) suite=all filter="Category!=Soak" ;;
-        --soak) suite=soak filter="Category=Soak" ;;
+        --soak) suite=soak filter="Category=Soak&Category!=Upgrade" ;;
         --install) install=yes ;;
         --no-skips) no_skips=yes ;;
         -h|--help) usage; exit 0 ;;
@@ -314,6 +314,12 @@ stop_compiler_server
 step "Firecloud.Tests"
 run_tests unit Firecloud.Tests "$foreground"
 count_results unit
+if [[ "$suite" == all ]]; then
+    # A node turns the fast path off by itself if a version of Akka.NET breaks it.
+    step "Multi-node tests without the fast path"
+    run_tests slow-path Firecloud.Tests "FullyQualifiedName~Tests.MultiNode." env FIRECLOUD_TEST_FAST_PATH=off
+    count_results slow-path
+fi
 wait "$installer"
 if [[ "$suite" != default ]]; then restore_npm_packages; fi
 step "Firecloud.IntegrationTests"

@@ -9,11 +9,8 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>
-/// Tests a rolling upgrade from an old build, which scripts/upgrade-test.sh supplies. When the test runs without that script, the
-/// current build also serves as the old build.
-/// </summary>
-[Collection("Exclusive"), Trait("Category", "Soak")]
+/// <summary>Tests a rolling upgrade from an old build. Only scripts/upgrade-test.sh runs it, which supplies that build.</summary>
+[Collection("Exclusive"), Trait("Category", "Soak"), Trait("Category", "Upgrade")]
 public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private const int Accounts = 5;
@@ -21,7 +18,6 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
     private const int WipedNode = 2;
 
     private static readonly string NewBuild = Command.HostDll;
-    private static readonly string OldBuild = Environment.GetEnvironmentVariable("FIRECLOUD_DLL_BEFORE") ?? NewBuild;
 
     private readonly int[] _respPorts = FreePorts.Tcp(4);
     private readonly List<int> _acknowledgedBatches = [];
@@ -32,6 +28,10 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
     private int _lockHolders;
     private string _lastToken = "";
     private volatile bool _isStopping;
+
+    private static string OldBuild =>
+        Environment.GetEnvironmentVariable("FIRECLOUD_DLL_BEFORE")
+        ?? throw new InvalidOperationException("FIRECLOUD_DLL_BEFORE is not set. Run scripts/upgrade-test.sh.");
 
     private FirecloudClient Client => _cluster.Client.WithTimeout(TimeSpan.FromSeconds(15));
 

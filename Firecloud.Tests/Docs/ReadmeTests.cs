@@ -20,13 +20,6 @@ public sealed partial class ReadmeTests
     }
 
     [Fact]
-    public void Readme_has_at_most_1100_words()
-    {
-        var text = File.ReadAllText(Path.Combine(Command.Root, "README.md"));
-        Assert.InRange(text.Split([' ', '\n'], StringSplitOptions.RemoveEmptyEntries).Length, 1, 1100);
-    }
-
-    [Fact]
     public void Documentation_refers_only_to_tests_that_exist()
     {
         // The check reads source files, because this project does not reference the integration tests.

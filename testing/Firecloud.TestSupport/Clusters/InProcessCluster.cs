@@ -131,6 +131,8 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     public FirecloudNode StartNode(int node, string overrides = "")
     {
         var config = ConfigurationFactory.ParseString(_settings + $"\nfirecloud.node = {node}\n{overrides}\n");
+        if (Environment.GetEnvironmentVariable("FIRECLOUD_TEST_FAST_PATH") is { } fastPath)
+            config = config.WithFallback($"akka.remote.firecloud-udp.advanced.fast-path = {fastPath}");
         var system = AkkaOverUdp.CreateSystem("firecloud", FirecloudNode.SystemConfig(config));
         ((SleepingScheduler)system.Scheduler).Time = _getClock(node);
         _systems[node] = system;
