@@ -22,7 +22,7 @@
 //   receives  PauseForEpoch, StopServing       MasterActor, node     Complete the writes before an epoch or the node ends.
 //   sends     PausedForEpoch                   MasterActor           The writes have completed.
 //   both      ActivityReport                   coordinators          The active users, for the pacing of large requests.
-//   receives  CacheSpace, CachesFull           replicas              The sender is short of space for caches.
+//   receives  CacheSpace                       replicas              The sender is short of space for caches.
 //   both      RecentUse                        coordinators          The cache entries that clients have used.
 //   receives  MembershipViewChanged            MembershipActor       The members that are reachable and can vote; the limits.
 //   receives  PeerUnreachable, PeerStalled     the transport         The peer's next writes may have been given up.
@@ -234,7 +234,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case RefreshRequest refresh when refresh.From != _node.Self:
             case AnnouncementBatch announcements when announcements.From != _node.Self:
             case HandOverBatch handOvers when HasSenderAddressOf(handOvers.From):
-            case CacheSpace or CachesFull:
+            case CacheSpace:
                 _coordinator.TryHandle(message);
                 break;
             case RecentUse report:
@@ -341,10 +341,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             return MemberSet.Empty;
         var frame = _node.EncodeToSend(deltas);
         foreach (var member in members)
-        {
-            if (!frame.SendTo(_node.Peers[member].Replica, ActorRefs.NoSender))
-                members = members.Without(member);
-        }
+            frame.SendTo(_node.Peers[member].Replica, ActorRefs.NoSender);
         return members;
     }
 

@@ -38,7 +38,6 @@ using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
@@ -209,11 +208,10 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     {
         var isReady =
             _membershipView is { State: NodeState.Voting } view && !view.Demoted.Contains(_node.Self) && !_node.IsWarmingUp;
-        var version = UdpTransport.FindPeer(Context.System, recipient.Path.Address)?.Version ?? 0;
         // Send members this node's configured limits, and send clients the cell-wide minimum. If members exchanged the minimum, a
         // limit could never be raised.
         var limits = _node.IsMemberAddress(recipient.Path.Address) ? _node.Settings.Limits : _sizeLimits;
-        return new ConfigurationReply(_node.Self, _node.Configuration, limits.ForVersion(version), isReady)
+        return new ConfigurationReply(_node.Self, _node.Configuration, limits, isReady)
         {
             ClusterId = _node.ClusterId,
             RedisClusterAddresses = _redisAddresses,

@@ -141,10 +141,7 @@ internal sealed class DiskSpaceMonitor(
         var report = new CacheSpace(Node.Self, SpacePolicy.GetCacheFreeBytes(space), isFull);
         Node.Peers[Node.Self].Coordinator.Tell(report, ActorRefs.NoSender);
         foreach (var peer in Node.Others)
-        {
-            if (!Node.EncodeToSend(report).SendTo(peer.Coordinator, ActorRefs.NoSender) && isFull)
-                Node.EncodeToSend(new CachesFull(Node.Self)).SendTo(peer.Coordinator, ActorRefs.NoSender);
-        }
+            Node.EncodeToSend(report).SendTo(peer.Coordinator, ActorRefs.NoSender);
     }
 
     private void LogFullChanged(StoreStatus status)

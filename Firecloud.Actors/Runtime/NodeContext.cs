@@ -398,17 +398,10 @@ internal sealed class NodeContext
     /// <summary>
     /// Encodes a message without copying the bytes. The frame must be sent before this thread encodes another message.
     /// </summary>
-    public OutgoingFrame EncodeToSend(object message)
-    {
-        var bytes = _codec.EncodeToSpan(message, ClusterId, out var minVersion);
-        return new OutgoingFrame(bytes, minVersion, MayBeOvertaken(message));
-    }
+    public OutgoingFrame EncodeToSend(object message) => new(_codec.EncodeToSpan(message, ClusterId), MayBeOvertaken(message));
 
-    private Frame Encode(object message, ulong clusterId)
-    {
-        var bytes = _codec.EncodeToSpan(message, clusterId, out var minVersion);
-        return new Frame(bytes.ToArray()) { MinVersion = minVersion, MayBeOvertaken = MayBeOvertaken(message) };
-    }
+    private Frame Encode(object message, ulong clusterId) =>
+        new(_codec.Encode(message, clusterId)) { MayBeOvertaken = MayBeOvertaken(message) };
 
     // Allow later frames to overtake the messages that can contain a large commit. Gateway requests can also contain one, but
     // must stay in order, because a coordinator drops a batch of requests that arrives out of order.

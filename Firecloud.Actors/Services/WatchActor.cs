@@ -130,12 +130,11 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             // again.
             if (watcher.Credential is { IsRevoked: true })
                 continue;
-            var visible = watcher.Actor.Path.Address.HasGlobalScope ? HideEvictions(response) : response;
             // Encode a response only once if consecutive watchers receive the same instance.
-            if (!ReferenceEquals(visible, lastResponse))
+            if (!ReferenceEquals(response, lastResponse))
             {
-                lastResponse = visible;
-                frame = _node.Encode(visible);
+                lastResponse = response;
+                frame = _node.Encode(response);
             }
             watcher.Actor.Tell(frame!, Self);
         }
@@ -170,16 +169,6 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     }
 
     private sealed record GetCompleted(Key Key, OperationResult Result);
-
-    // Reports evictions as ordinary deletes to remote watchers, because version 1.0 clients cannot decode the eviction flag. Only
-    // the local Redis server needs the flag.
-    private static object HideEvictions(object response) =>
-        response is WatchResponse { States: var states } changes && states.Any(state => state.IsEvicted)
-            ? changes with
-            {
-                States = [.. states.Select(state => state with { IsEvicted = false })],
-            }
-            : response;
 
     private sealed record Watcher(IActorRef Actor, Credential? Credential);
 }

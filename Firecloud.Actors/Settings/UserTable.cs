@@ -65,7 +65,7 @@ internal sealed class UserTable
     private static string Describe(UserSettings user) =>
         $"{user.Name} {DescribeLevel(user)} {user.MayRunScripts} {user.IsUnordered} {JoinSorted(user.Passwords.Select(hash => hash.Salt))} {JoinSorted(user.Prefixes)}\n";
 
-    // Members compare a hash of the descriptions, so that of any other user must be the same as in older versions.
+    // Members compare a hash of the descriptions, so their format must not change.
     private static string DescribeLevel(UserSettings user) => user.IsBackupUser ? "Backup" : $"{user.Level}";
 
     private static string JoinSorted(IEnumerable<string> items) => string.Join(' ', items.Order(StringComparer.Ordinal));

@@ -380,8 +380,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private void Send(Member node, object message)
     {
         var clusterId = message is not ConfigurationRequest && _links!.IsHome(node) ? _seeds.ClusterId : 0;
-        var bytes = _codec.EncodeToSpan(message, clusterId, out var minVersion);
-        new OutgoingFrame(bytes, minVersion).SendTo(_remoteActors.Get(node.Host, node.Port), Self);
+        var bytes = _codec.EncodeToSpan(message, clusterId);
+        new OutgoingFrame(bytes).SendTo(_remoteActors.Get(node.Host, node.Port), Self);
     }
 
     private void ScheduleHedgeCheck()

@@ -46,12 +46,12 @@ internal static class ClusterChecks
             .. FindMismatches(responding, s => $"firecloud.limits.key = {s.MaxKeyBytes} B", LimitRemedy),
             .. FindMismatches(responding, s => $"firecloud.limits.value = {s.MaxValueBytes} B", LimitRemedy),
             .. FindMismatches(
-                responding.Where(n => n.Status!.MaxTransactionBytes is not null),
+                responding,
                 s => $"firecloud.limits.transaction = {s.MaxTransactionBytes} B",
                 LimitRemedy
             ),
             .. FindMismatches(
-                responding.Where(n => n.Status!.CachesChecksum is not null),
+                responding,
                 s => $"caches with the checksum {s.CachesChecksum}",
                 "Set the same firecloud.storage.caches on every node, and restart the changed nodes in turn."
             ),

@@ -40,6 +40,10 @@ public sealed class EvictionTests : IAsyncLifetime
     [Fact]
     public Task Cache_can_write_five_times_the_memory_limit_despite_a_failover() => OverfillAsync(onDisk: false);
 
+    [Fact]
+    public Task Cache_is_evicted_without_the_fast_path() =>
+        OverfillAsync(onDisk: false, "akka.remote.firecloud-udp.advanced.fast-path = off");
+
     [ConditionalFact(Needs.Mount)]
     public Task Cache_can_write_five_times_the_disk_capacity_despite_a_failover() => OverfillAsync(onDisk: true);
 
@@ -280,9 +284,10 @@ public sealed class EvictionTests : IAsyncLifetime
         Assert.Contains($"maxmemory:{16 << 20}", await redis.ExecuteAsync("INFO", "memory"), StringComparison.Ordinal);
     }
 
-    private async Task OverfillAsync(bool onDisk)
+    private async Task OverfillAsync(bool onDisk, string overrides = "")
     {
-        _cluster = await InProcessCluster.StartAsync(settings: Settings, directory: onDisk ? _disks.Mount(4, 140) : null);
+        var directory = onDisk ? _disks.Mount(4, 140) : null;
+        _cluster = await InProcessCluster.StartAsync(settings: $"{Settings}\n{overrides}", directory: directory);
         await using var client = await ConnectClientAsync();
         await _cluster.UntilAsync(1, status => status.Store is not null);
         var entries = (int)(5 * _cluster.Node(1).Space.CapacityBytes / ValueBytes);

@@ -296,15 +296,11 @@ internal sealed record NodeStatus
     /// <summary>Gets the maximum value length in the node's settings, in bytes.</summary>
     public int MaxValueBytes { get; init; }
 
-    /// <summary>
-    /// Gets the node's configured maximum transaction size in bytes, or null if the node's version does not report it.
-    /// </summary>
-    public long? MaxTransactionBytes { get; init; }
+    /// <summary>Gets the node's configured maximum transaction size, in bytes.</summary>
+    public long MaxTransactionBytes { get; init; }
 
-    /// <summary>
-    /// Gets a checksum of the <c>firecloud.storage.caches</c> setting, or null if the node's version does not report it.
-    /// </summary>
-    public uint? CachesChecksum { get; init; }
+    /// <summary>Gets a checksum of the <c>firecloud.storage.caches</c> setting.</summary>
+    public uint CachesChecksum { get; init; }
 
     /// <summary>Gets the memory usage of the node's process, in bytes.</summary>
     public long MemoryBytes { get; init; }

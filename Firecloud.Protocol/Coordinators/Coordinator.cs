@@ -256,9 +256,6 @@ internal sealed class Coordinator
             case CacheSpace report:
                 Caches.OnReport(report, _context.NowMs);
                 return true;
-            case CachesFull report:
-                Caches.OnReport(new CacheSpace(report.From, FreeBytes: 0, IsFull: true), _context.NowMs);
-                return true;
             default:
                 return false;
         }

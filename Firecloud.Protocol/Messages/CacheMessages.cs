@@ -10,13 +10,6 @@ namespace Firecloud.Protocol.Messages;
 /// <param name="IsFull">True if the caches must not grow until the store has reclaimed space.</param>
 internal sealed record CacheSpace(int From, long FreeBytes, bool IsFull);
 
-/// <summary>
-/// Reports that a member has no cache space left. It is sent instead of <see cref="CacheSpace"/> to peers that use the previous
-/// protocol version.
-/// </summary>
-/// <param name="From">The index of the member.</param>
-internal sealed record CachesFull(int From);
-
 /// <summary>Reports when cache entries were last used.</summary>
 /// <param name="Buckets">
 /// The hash buckets of the sender's recency table, each with the time since its last access in milliseconds.

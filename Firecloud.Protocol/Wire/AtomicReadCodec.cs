@@ -4,7 +4,7 @@ namespace Firecloud.Protocol.Wire;
 
 /// <summary>
 /// Encodes and decodes an <see cref="AtomicRead"/>. The request is encoded as a get of the first key, with the remaining keys in
-/// its value field. Version 1.0 nodes ignore that field and reply without records, so no version negotiation is needed.
+/// its value field.
 /// </summary>
 internal static class AtomicReadCodec
 {

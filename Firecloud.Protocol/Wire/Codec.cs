@@ -54,16 +54,15 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     /// <exception cref="InvariantViolationException">
     /// The message contains an out-of-range value that the decoder would reject.
     /// </exception>
-    public byte[] Encode(object message, ulong clusterId = 0) => EncodeToSpan(message, clusterId, out _).ToArray();
+    public byte[] Encode(object message, ulong clusterId = 0) => EncodeToSpan(message, clusterId).ToArray();
 
     /// <summary>
     /// Encodes a message without copying the result. The returned span is valid until the current thread encodes another message.
     /// </summary>
     /// <param name="message">The message to encode.</param>
     /// <param name="clusterId">The sender's cluster ID, or 0.</param>
-    /// <param name="minVersion">The first protocol version that can decode the frame, or 0 if all supported versions can.</param>
     /// <inheritdoc cref="Encode" path="/exception"/>
-    public ReadOnlySpan<byte> EncodeToSpan(object message, ulong clusterId, out byte minVersion)
+    public ReadOnlySpan<byte> EncodeToSpan(object message, ulong clusterId)
     {
         var writer = _cachedWriter;
         _cachedWriter = null; // A nested call to the encoder must not use the same writer.
@@ -72,7 +71,6 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
         writer.Reset();
         writer.AllowsForeignBallots = AllowsForeignBallots;
         Write(writer, message, clusterId);
-        minVersion = writer.MinVersion;
         if (writer.Capacity <= MaxCachedWriterBytes)
             _cachedWriter = writer;
         return writer.WrittenSpan;
@@ -185,7 +183,6 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
         var includesEpoch = isEpochScoped && epoch > Configuration.FirstEpoch;
         // A message that is valid across epochs may refer to a member that the local configuration does not include yet.
         writer.MemberCount = isEpochScoped ? memberCount : Votes.MaxMembers;
-        writer.RequireVersion(row.FirstVersion);
         writer.WriteByte(includesEpoch ? FormatWithEpoch : Format);
         writer.WriteByte((byte)row.Kind);
         writer.WriteFixed64(clusterId);

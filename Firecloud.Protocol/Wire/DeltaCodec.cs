@@ -12,9 +12,6 @@ internal readonly record struct DeltaBase(Key Key, RecordVersion Version, ArrayS
 /// <summary>Encodes a value as its difference from other values. See "Deltas" in docs/internals/protocol.md.</summary>
 internal static class DeltaCodec
 {
-    /// <summary>The first protocol version whose replicas accept deltas.</summary>
-    public const byte FirstVersion = 10;
-
     // Exceeds the size of any record, and bounds the memory that a malformed delta can claim.
     private const int MaxValueBytes = 64 << 20;
 

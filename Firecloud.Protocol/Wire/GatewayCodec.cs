@@ -294,7 +294,7 @@ internal static class GatewayCodec
         var rule = (ExpiryRule)reader.ReadEnum((byte)ExpiryRule.Renew);
         var expiresAt = rule == ExpiryRule.At ? reader.ReadSigned() : 0;
         // An update that creates a key does not need the ReturnsNew bit, because the sender already knows the new value. The bit
-        // is therefore reused to mark low-priority bulk work. A version 1.0 node returns the new value instead, which is safe.
+        // is therefore reused to mark low-priority bulk work.
         var createsKey = condition == UpdateCondition.Absent && change == UpdateChange.Set;
         var update = new Update
         {

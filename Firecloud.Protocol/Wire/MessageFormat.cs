@@ -16,22 +16,13 @@ internal enum EpochScope
 internal delegate T MessageReader<out T>(ref ByteReader reader);
 
 /// <summary>A row of <see cref="MessageTable"/>, which describes one message kind.</summary>
-internal abstract class MessageFormat(
-    MessageKind kind,
-    Type type,
-    EpochScope scope,
-    byte firstVersion,
-    MessageReader<object> read
-)
+internal abstract class MessageFormat(MessageKind kind, Type type, EpochScope scope, MessageReader<object> read)
 {
     public MessageKind Kind => kind;
 
     public Type Type => type;
 
     public EpochScope Scope => scope;
-
-    /// <summary>Gets the first protocol version that has this kind, or 0 if all supported versions have it.</summary>
-    public byte FirstVersion => firstVersion;
 
     /// <summary>Reads the body of a message.</summary>
     public object Read(ref ByteReader reader) => read(ref reader);
@@ -41,13 +32,8 @@ internal abstract class MessageFormat(
 }
 
 /// <summary>The row for messages of type <typeparamref name="T"/>.</summary>
-internal sealed class MessageFormat<T>(
-    MessageKind kind,
-    EpochScope scope,
-    byte firstVersion,
-    Action<ByteWriter, T> write,
-    MessageReader<T> read
-) : MessageFormat(kind, typeof(T), scope, firstVersion, read)
+internal sealed class MessageFormat<T>(MessageKind kind, EpochScope scope, Action<ByteWriter, T> write, MessageReader<T> read)
+    : MessageFormat(kind, typeof(T), scope, read)
     where T : class
 {
     public override void Write(ByteWriter writer, object message) => write(writer, (T)message);

@@ -227,9 +227,6 @@ internal enum MessageKind : byte
     /// <summary>Claims and releases of shards. See <see cref="HandOverBatch"/>.</summary>
     HandOvers = 63,
 
-    /// <summary>A report that a member has no space left for caches. See <see cref="Messages.CachesFull"/>.</summary>
-    CachesFull = 64,
-
     /// <summary>A report that a member has little space left for caches. See <see cref="Messages.CacheSpace"/>.</summary>
     CacheSpace = 65,
 

@@ -61,15 +61,8 @@ internal static class MessageTable
         Row<AdminReply>(Kind.AdminReply, AnyEpoch, NodeCodec.Write, NodeCodec.ReadAdminReply),
         Row<RangeRequest>(Kind.RangeRequest, AnyEpoch, RangeCodec.Write, RangeCodec.ReadRequest),
         Row<RangeResponse>(Kind.RangeResponse, AnyEpoch, RangeCodec.Write, RangeCodec.ReadResponse),
-        Row<CachesFull>(
-            Kind.CachesFull,
-            AnyEpoch,
-            (writer, message) => writer.WriteMember(message.From),
-            (ref reader) => new CachesFull(reader.ReadMember()),
-            firstVersion: 10
-        ),
-        Row<CacheSpace>(Kind.CacheSpace, AnyEpoch, NodeCodec.Write, NodeCodec.ReadCacheSpace, firstVersion: 11),
-        Row<RecentUse>(Kind.RecentUse, AnyEpoch, NodeCodec.Write, NodeCodec.ReadRecentUse, firstVersion: 11),
+        Row<CacheSpace>(Kind.CacheSpace, AnyEpoch, NodeCodec.Write, NodeCodec.ReadCacheSpace),
+        Row<RecentUse>(Kind.RecentUse, AnyEpoch, NodeCodec.Write, NodeCodec.ReadRecentUse),
         Row<ActivityReport>(Kind.ActivityReport, AnyEpoch, NodeCodec.Write, NodeCodec.ReadActivityReport),
         Row<CellRangeRequest>(Kind.CellRangeRequest, AnyEpoch, RangeCodec.Write, RangeCodec.ReadCellRequest),
         Row<CellRangeResponse>(Kind.CellRangeResponse, AnyEpoch, RangeCodec.Write, RangeCodec.ReadCellResponse),
@@ -130,14 +123,8 @@ internal static class MessageTable
     /// <summary>Returns true if messages of a kind are valid only in the sender's epoch, and false for an unknown kind.</summary>
     public static bool IsEpochScoped(Kind kind) => Find(kind) is { Scope: SameEpoch };
 
-    private static MessageFormat<T> Row<T>(
-        Kind kind,
-        EpochScope scope,
-        Action<ByteWriter, T> write,
-        MessageReader<T> read,
-        byte firstVersion = 0
-    )
-        where T : class => new(kind, scope, firstVersion, write, read);
+    private static MessageFormat<T> Row<T>(Kind kind, EpochScope scope, Action<ByteWriter, T> write, MessageReader<T> read)
+        where T : class => new(kind, scope, write, read);
 
     private static MessageFormat?[] IndexByKind()
     {

@@ -173,8 +173,6 @@ internal static class ReplicaCodec
     // Writes one operation. Only the round number of the ballot is written, because the request header has its other fields.
     private static void Write(ByteWriter writer, ReplicaRequest request, in ReplicaItem item)
     {
-        if (item.Operation == ReplicaOperation.AcceptDelta)
-            writer.RequireVersion(DeltaCodec.FirstVersion);
         writer.WriteByte((byte)item.Operation);
         writer.WriteVarint(item.CallId);
         writer.WriteShard(item.Shard);

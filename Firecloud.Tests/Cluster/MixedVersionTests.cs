@@ -1,13 +1,13 @@
 using Akka.Actor;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Transport.Sealing;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;
@@ -68,55 +68,17 @@ public sealed class MixedVersionTests
     }
 
     [Fact]
-    public async Task Large_commits_are_refused_until_every_member_accepts_them()
+    public async Task Feature_of_a_new_version_is_off_while_a_member_lacks_it()
     {
-        const int Older = SizeLimits.LargeCommitsVersion - 1;
-        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
-        await using var client = await cluster.ConnectAsync();
-        string[] command = ["MSET", .. "abcde".SelectMany(key => new[] { $"{key}", new string(key, 1 << 20) })];
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
+        var peers = PeerDirectory.For(cluster.System(0));
+        Assert.True(peers.DoMembersSupport(Current));
 
-        await RestartAsync(cluster, 2, Older, Older);
-        await Polling.UntilAsync(() => cluster.Node(0).Limits.MaxCommitBytes == 2 << 20);
-        Assert.Matches("^-ERR MSET: .* the limit is 2097152", await client.ExecuteAsync(command));
+        await RestartAsync(cluster, 2, Current - 1, Current - 1);
+        Assert.Equal((true, false), (peers.DoMembersSupport((byte)(Current - 1)), peers.DoMembersSupport(Current)));
 
-        await RestartAsync(cluster, 2, Older, Current);
-        await Polling.UntilAsync(() => cluster.Node(0).Limits.MaxCommitBytes == 16 << 20);
-        Assert.Equal("+OK", await client.ExecuteAsync(command));
-    }
-
-    [Fact]
-    public async Task Deltas_are_sent_only_to_the_members_whose_sessions_support_them()
-    {
-        const int Older = DeltaCodec.FirstVersion - 1;
-        const int Appends = 20;
-        const int ValueBytes = 100_000;
-        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
-        await using var client = await cluster.ConnectAsync();
-        await client.ExecuteAsync("SET", "key", new string('v', ValueBytes));
-
-        await RestartAsync(cluster, 2, Older, Older);
-        Assert.Equal(Older, (int?)Negotiated(cluster, 0, 2));
-        var before = await AppendAsync();
-        await Polling.UntilAsync(async () => await GetSentBytesAsync() - before > Appends * ValueBytes, () => "complete values");
-
-        await RestartAsync(cluster, 2, Older, Current);
-        Assert.Equal(Current, Negotiated(cluster, 0, 2));
-        before = await AppendAsync();
-        Assert.InRange(await GetSentBytesAsync() - before, 1, Appends * ValueBytes / 2);
-
-        // Returns the number of bytes that had been sent before the appends.
-        async Task<long> AppendAsync()
-        {
-            var sentBytes = await GetSentBytesAsync();
-            for (var i = 0; i < Appends; i++)
-                Assert.StartsWith(":", await client.ExecuteAsync("APPEND", "key", "v"), StringComparison.Ordinal);
-            return sentBytes;
-        }
-
-        async Task<long> GetSentBytesAsync() =>
-            (await UdpTransport.GetStatisticsAsync(cluster.System(0)))!
-                .Peers.Where(peer => peer.EndPoint == cluster.GetEndpoint(2))
-                .Sum(peer => peer.BytesOut);
+        await RestartAsync(cluster, 2, Current - 1, Current);
+        await Polling.UntilAsync(() => peers.DoMembersSupport(Current));
     }
 
     [Fact]

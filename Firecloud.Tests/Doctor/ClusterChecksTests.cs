@@ -129,13 +129,6 @@ public sealed class ClusterChecksTests
         Assert.Empty(ClusterChecks.FindProblems([CreateProbeResult("a:1", Healthy), CreateProbeResult("b:1", Healthy)]));
 
     [Fact]
-    public void ClusterChecks_ignores_the_settings_that_an_older_node_does_not_report()
-    {
-        var older = Healthy with { MaxTransactionBytes = null, CachesChecksum = null };
-        Assert.Empty(ClusterChecks.FindProblems([CreateProbeResult("a:1", Healthy), CreateProbeResult("b:1", older)]));
-    }
-
-    [Fact]
     public void ClusterChecks_distinguishes_a_crashed_member_from_a_local_connectivity_problem()
     {
         var dead = ClusterChecks.FindProblems([

@@ -4,7 +4,6 @@ using System.Collections.Concurrent;
 using Akka.Actor;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
-using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Xunit;
@@ -90,17 +89,12 @@ public sealed class FrameFastPathTests
         Assert.Equal([1, 2, 3], b.Received.Select(m => ((Frame)m).Bytes.Span[0]));
     }
 
-    [Theory, InlineData(true, 11, true), InlineData(false, 11, false), InlineData(true, 10, false)]
-    public async Task Large_frame_is_overtaken_only_if_its_sender_and_the_protocol_version_allow_it(
-        bool mayBeOvertaken,
-        int peerVersion,
-        bool isOvertaken
-    )
+    [Theory, InlineData(true), InlineData(false)]
+    public async Task Large_frame_is_overtaken_only_if_its_sender_allows_it(bool mayBeOvertaken)
     {
         const int LargeBytes = 3 << 20;
-        var versions = $"\n{VersionRange.TestOverridePath} = [9, {peerVersion}]";
         await using var a = UdpSystem.Start(hocon: FrameSerializerHocon);
-        await using var b = UdpSystem.Start(hocon: FrameSerializerHocon + versions);
+        await using var b = UdpSystem.Start(hocon: FrameSerializerHocon);
         await a.PingBothDirections(b);
         var recorder = new FrameRef(FrameFastPath.For(a.System), new RecordingActorRef(b.System, "recorder"));
         await a.SetFault(b, LinkFault.Partition);
@@ -108,11 +102,11 @@ public sealed class FrameFastPathTests
 
         recorder.Tell(new Frame(new byte[LargeBytes]) { MayBeOvertaken = mayBeOvertaken }, ActorRefs.NoSender);
         recorder.Tell(new Frame(new byte[1]), ActorRefs.NoSender);
-        Assert.Equal(isOvertaken, recorder.IsSendingLargeFrame);
+        Assert.Equal(mayBeOvertaken, recorder.IsSendingLargeFrame);
         await a.SetFault(b, null);
 
         await Polling.UntilAsync(() => b.Received.Count == 2, "the frames");
-        int[] expected = isOvertaken ? [1, LargeBytes] : [LargeBytes, 1];
+        int[] expected = mayBeOvertaken ? [1, LargeBytes] : [LargeBytes, 1];
         Assert.Equal(expected, b.Received.Select(m => ((Frame)m).Bytes.Length));
     }
 

@@ -232,7 +232,6 @@ internal static class GoldenMessages
             new AnnouncementBatch(1, [new(200, Ballot, Version), new(0, Ballot, default)]),
             "0105 0000000000000000 0102C80101AC0202 0102030405060708 01AC0202 0102030405060708 050001AC0202 0102030405060708 00"
         ),
-        ("caches full", new CachesFull(1), "0140 0000000000000000 01"),
         ("cache space", new CacheSpace(1, -2, IsFull: true), "0141 0000000000000000 01 03 02"),
         ("recent use", new RecentUse([(300, 5)]), "0142 0000000000000000 01 AC02 0A"),
         ("hand-overs", new HandOverBatch(1, Ballot, HasReleased: true), "013F 0000000000000000 01 01AC0202 0102030405060708 01"),

@@ -1,4 +1,3 @@
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Wire;
 using Xunit;
@@ -12,15 +11,6 @@ public sealed class MessageTableTests
     public void Every_message_kind_has_a_row_with_a_sealed_type() =>
         Assert.All(Enum.GetValues<MessageKind>(), kind => Assert.True(MessageTable.Find(kind)?.Type.IsSealed));
 
-    [Fact]
-    public void Encoder_reports_the_first_version_that_can_decode_each_frame()
-    {
-        Assert.Equal(11, GetMinVersion(new CacheSpace(0, 0, IsFull: true)));
-        Assert.Equal(11, GetMinVersion(new RecentUse([])));
-        Assert.Equal(10, GetMinVersion(new CachesFull(0)));
-        Assert.Equal(0, GetMinVersion(new StatusRequest()));
-    }
-
     [Theory]
     [InlineData((byte)MessageKind.ReplicaRequest, false)]
     [InlineData((byte)MessageKind.RegisterIncarnationAck, false)]
@@ -32,11 +22,5 @@ public sealed class MessageTableTests
         Assert.True(rules.MayProcess((MessageKind)kind, senderEpoch: 2, localEpoch: 2));
         Assert.Equal(crossesEpochs, rules.MayProcess((MessageKind)kind, senderEpoch: 1, localEpoch: 2));
         Assert.Equal(crossesEpochs, rules.MayProcess((MessageKind)kind, senderEpoch: 3, localEpoch: 2));
-    }
-
-    private static byte GetMinVersion(object message)
-    {
-        Codec.AnyCluster.EncodeToSpan(message, clusterId: 0, out var minVersion);
-        return minVersion;
     }
 }

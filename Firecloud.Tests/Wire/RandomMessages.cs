@@ -31,7 +31,6 @@ internal sealed class RandomMessages(Random random)
                 Member(),
                 RandomArray(() => new Announcement(Shard(), Ballot(), Version()))
             ),
-            MessageKind.CachesFull => new CachesFull(Member()),
             MessageKind.CacheSpace => new CacheSpace(Member(), (long)NextUInt64(), NextBool()),
             MessageKind.RecentUse => new RecentUse(RandomArray(() => (Shard(), (long)NextUInt64()))),
             MessageKind.HandOvers => new HandOverBatch(Member(), Ballot(), NextBool()),

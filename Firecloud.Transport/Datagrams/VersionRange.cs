@@ -14,7 +14,7 @@ internal readonly record struct VersionRange(byte Min, byte Max)
     public const string TestOverridePath = "firecloud-tests.protocol-versions";
 
     /// <summary>Gets the protocol versions that this build implements.</summary>
-    public static VersionRange Supported => new(9, 12);
+    public static VersionRange Supported => new(11, 12);
 
     /// <summary>Returns the range to advertise in handshakes: <see cref="Supported"/>, unless a test overrides it.</summary>
     /// <param name="systemConfig">The configuration of the whole actor system.</param>
@@ -31,7 +31,8 @@ internal readonly record struct VersionRange(byte Min, byte Max)
         Negotiate(peer) is not null
             ? null
             : $"the peer supports protocol {peer}, but this process supports {this}. "
-                + $"Upgrade {(peer.Min > Max ? "this process" : "the peer")} so that the ranges overlap";
+                + $"Upgrade {(peer.Min > Max ? "this process" : "the peer")} so that the ranges overlap. "
+                + "Upgrade clients before the nodes, and nodes by one minor version at a time";
 
     public override string ToString() => Min == Max ? $"version {Min}" : $"versions {Min} to {Max}";
 }

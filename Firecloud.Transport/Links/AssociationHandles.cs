@@ -45,10 +45,7 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
             CreateGuard(),
             peer.CreateTranslation(),
             peer.IsClient
-        )
-        {
-            Version = peer.Version,
-        };
+        );
         association.Sink = handle;
         _unclaimed.Add(handle);
         return handle;

@@ -65,13 +65,6 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
     /// <summary>Gets whether later frames may be delivered before this one. The transport reorders only large frames.</summary>
     internal bool MayBeOvertaken { get; init; }
 
-    /// <summary>Gets the first protocol version that can decode the frame, or 0 if all supported versions can.</summary>
-    /// <remarks>
-    /// A frame with a minimum version is written to the current session or not at all. In the queue of Akka.Remote, it could
-    /// reach a peer that restarts with an older version.
-    /// </remarks>
-    internal byte MinVersion { get; init; }
-
     /// <summary>Gets whether Akka has serialized this frame.</summary>
     internal bool IsSerialized => _isSerialized;
 

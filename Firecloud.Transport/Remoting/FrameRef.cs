@@ -46,11 +46,9 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor, ClientRo
     /// <param name="frame">The encoded message.</param>
     /// <param name="sender">The sending actor, or null.</param>
     /// <param name="mayBeOvertaken">True if later frames may arrive before this one.</param>
-    /// <param name="minVersion">The protocol version that the session must have.</param>
-    public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender, bool mayBeOvertaken, byte minVersion) =>
+    public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender, bool mayBeOvertaken) =>
         _isEnabled
         && (client is null ? fastPath.FindHandle(actor.Path.Address) : client.Handle) is { CanUseFastPath: true } handle
-        && handle.Version >= minVersion
         && (_backlog is not { } backlog || backlog == handle.Backlog)
         && handle.TryWrite(
             FrameEnvelope.Write(_path, sender is null ? [] : GetSenderPath(sender, handle.Translation), frame),
@@ -65,9 +63,9 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor, ClientRo
             actor.Tell(message, sender);
             return;
         }
-        if (TryWrite(frame.Bytes.Span, sender, frame.MayBeOvertaken, frame.MinVersion))
+        if (TryWrite(frame.Bytes.Span, sender, frame.MayBeOvertaken))
             return;
-        if (client is not null || frame.MinVersion > 0)
+        if (client is not null)
             return;
         // Track the frame as queued in Akka.Remote, so that later frames cannot overtake it on the fast path. If there is no
         // association yet, use a placeholder backlog, which forces the next frame through Akka.Remote too.

@@ -81,9 +81,6 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <summary>Gets the time at which the association was opened, in microseconds.</summary>
     public long OpenedAtUs { get; }
 
-    /// <summary>Gets the protocol version of the association's session.</summary>
-    public byte Version { get; init; }
-
     /// <summary>Gets the frames for this association that are queued inside Akka.Remote.</summary>
     public AkkaBacklog Backlog { get; } = new();
 
@@ -150,7 +147,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <returns>False if the message was not accepted and must go through Akka.Remote.</returns>
     public bool TryWrite(ArraySegment<byte> message, bool mayBeOvertaken)
     {
-        var isBackground = mayBeOvertaken && message.Count > MinBackgroundBytes && Version >= StreamSender.FragmentsVersion;
+        var isBackground = mayBeOvertaken && message.Count > MinBackgroundBytes;
         return message.Count <= _maxMessageBytes
             && _owner.Write(_association, message, isFrame: true, isHandshake: false, isBackground);
     }

@@ -28,9 +28,6 @@ namespace Firecloud.Transport.Sessions;
 /// </param>
 internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAccount? account = null)
 {
-    /// <summary>The first protocol version whose receivers accept fragments.</summary>
-    public const byte FragmentsVersion = 11;
-
     /// <summary>The bit that marks a fragment in a length prefix. No message is long enough to set this bit.</summary>
     public const int FragmentFlag = 1 << 29;
 

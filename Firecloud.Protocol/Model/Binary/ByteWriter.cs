@@ -32,9 +32,6 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
 
     public int Length { get; private set; }
 
-    /// <summary>Gets the first protocol version that can read the written bytes, or 0 if all supported versions can.</summary>
-    public byte MinVersion { get; private set; }
-
     public byte[] ToArray() => WrittenSpan.ToArray();
 
     /// <summary>
@@ -46,14 +43,7 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
     public ReadOnlySpan<byte> WrittenSpan => _buffer.AsSpan(0, Length);
 
     /// <summary>Discards the written bytes and keeps the buffer for reuse.</summary>
-    public void Reset()
-    {
-        Length = 0;
-        MinVersion = 0;
-    }
-
-    /// <summary>Raises <see cref="MinVersion"/> to the protocol version that introduced a kind, flag or field.</summary>
-    public void RequireVersion(byte version) => MinVersion = Math.Max(MinVersion, version);
+    public void Reset() => Length = 0;
 
     /// <summary>Overwrites the first eight bytes, which must already have been written.</summary>
     public void OverwriteFirst64(ulong value) => BinaryPrimitives.WriteUInt64LittleEndian(_buffer, value);

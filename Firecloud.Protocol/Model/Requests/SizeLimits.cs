@@ -8,9 +8,6 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// <summary>The error message for a key that has no bytes.</summary>
     public const string EmptyKeyError = "The key is empty. A key must have at least one byte.";
 
-    /// <summary>The first protocol version whose processes accept a commit above <see cref="MaxRecordBytes"/>.</summary>
-    public const byte LargeCommitsVersion = 10;
-
     /// <summary>The hard limit on the size of a commit in the commit log, in bytes. The settings can only lower it.</summary>
     public const int MaxLogBytes = 2 << 20;
 
@@ -27,9 +24,6 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         {
             MaxCommitBytes = Math.Min(left.MaxCommitBytes, right.MaxCommitBytes),
         };
-
-    /// <summary>Returns the limits that apply to a process with the given protocol version.</summary>
-    public SizeLimits ForVersion(byte version) => version < LargeCommitsVersion ? this with { MaxCommitBytes = 0 } : this;
 
     /// <summary>Checks that a key is neither empty nor reserved, and that the key and the value are within the limits.</summary>
     /// <param name="key">The key of the request.</param>

@@ -2,8 +2,7 @@ namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// Provides helpers for atomic reads, which read several keys atomically in one request. The owner may decline an atomic read
-/// by returning no <see cref="OperationResult.Records"/>; version 1.0 nodes always do so. See "Atomic reads" in
-/// docs/internals/commit-log.md.
+/// by returning no <see cref="OperationResult.Records"/>. See "Atomic reads" in docs/internals/commit-log.md.
 /// </summary>
 internal static class AtomicRead
 {
