@@ -45,11 +45,7 @@ internal static class ClusterChecks
             .. responding.GroupBy(n => n.Status!.Cluster).SelectMany(cell => FindCriticalZone([.. cell], cells?.Inventory ?? [])),
             .. FindMismatches(responding, s => $"firecloud.limits.key = {s.MaxKeyBytes} B", LimitRemedy),
             .. FindMismatches(responding, s => $"firecloud.limits.value = {s.MaxValueBytes} B", LimitRemedy),
-            .. FindMismatches(
-                responding,
-                s => $"firecloud.limits.transaction = {s.MaxTransactionBytes} B",
-                LimitRemedy
-            ),
+            .. FindMismatches(responding, s => $"firecloud.limits.transaction = {s.MaxTransactionBytes} B", LimitRemedy),
             .. FindMismatches(
                 responding,
                 s => $"caches with the checksum {s.CachesChecksum}",

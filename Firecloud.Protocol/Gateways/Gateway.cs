@@ -32,6 +32,7 @@ internal sealed class Gateway
     private readonly Random _jitter;
     private readonly Rules _rules;
     private readonly Dictionary<RequestId, PendingRequest> _pending = [];
+    private readonly VersionTimes _versionTimes = new();
     private readonly GatewayQueue _queue;
     private readonly DelayedResults _delayed;
     private readonly CellRoute _home;
@@ -193,6 +194,8 @@ internal sealed class Gateway
         {
             if (!pending.Operation.IsRead)
                 route.OnWriteDone(from, pending, _nowMs);
+            if (!pending.Operation.IsRead && pending.Flow.Client is not null)
+                _versionTimes.Add(pending.Operation.Kind == OperationKind.Commit ? reply.VisibleVersion : reply.Chosen, _nowMs);
             var revealsValueSize = pending.Operation.IsGet || pending.Operation.IsBlind;
             if (route != _home && revealsValueSize)
                 RecordValueSize(pending.Key, pending.Operation.IsGet ? reply.Value : pending.Operation.Value);
@@ -372,7 +375,7 @@ internal sealed class Gateway
 
     private void OnOvertaken(PendingRequest pending, int from, LaterWrite other)
     {
-        pending.IsOvertaken = DepartedWrites.IsOvertaken(pending, other, _nowMs);
+        pending.IsOvertaken = DepartedWrites.IsOvertaken(pending, other, _versionTimes, _nowMs);
         pending.ClearedToken = other.Token;
         if (pending.IsOvertaken)
             Stop(pending, isInFlight: false);

@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Protocol.Messages;
 
 /// <summary>
@@ -14,12 +16,19 @@ internal sealed record WriteArrival(long ArrivedUs, int AgeMs)
     public long DepartureUs { get; init; }
 
     /// <summary>
-    /// Gets the <see cref="LaterWrite.Token"/> of another gateway's write that the gateway has found to precede the departure, or 0.
+    /// Gets the <see cref="LaterWrite.Token"/> of the writes that the gateway has found to precede the departure, or 0.
     /// </summary>
     public long ClearedToken { get; init; }
 }
 
-/// <summary>Describes the write that may have overtaken the write of a client that has left.</summary>
-/// <param name="Token">A number that identifies the write at its owner, or 0 if the write is known to have arrived later.</param>
-/// <param name="AgeMs">The time since the write arrived, in milliseconds. The actual time can be longer.</param>
-internal sealed record LaterWrite(long Token, int AgeMs);
+/// <summary>Describes the writes that may have overtaken the write of a client that has left.</summary>
+/// <param name="Token">A number that identifies the writes at the owner, or 0 if one is known to have arrived later.</param>
+/// <param name="AgeMs">The minimum time since the last write from another gateway arrived, in milliseconds.</param>
+internal sealed record LaterWrite(long Token, int AgeMs)
+{
+    /// <summary>Gets the version of the last write of an earlier owner, or none.</summary>
+    public RecordVersion EarlierVersion { get; init; }
+
+    /// <summary>Gets the minimum time since <see cref="EarlierVersion"/> was written, in milliseconds.</summary>
+    public int EarlierAgeMs { get; init; }
+}

@@ -176,6 +176,17 @@ internal static class GatewayCodec
         writer.WriteSigned(arrival.ClearedToken);
     }
 
+    private static void Write(ByteWriter writer, LaterWrite write)
+    {
+        writer.WriteSigned(write.Token);
+        writer.WriteInt32(write.AgeMs);
+        writer.WriteVersion(write.EarlierVersion);
+        writer.WriteInt32(write.EarlierAgeMs);
+    }
+
+    private static LaterWrite ReadLaterWrite(ref ByteReader reader) =>
+        new(reader.ReadSigned(), reader.ReadInt32()) { EarlierVersion = reader.ReadVersion(), EarlierAgeMs = reader.ReadInt32() };
+
     private static WriteArrival ReadArrival(ref ByteReader reader) =>
         new(reader.ReadSigned(), reader.ReadInt32()) { DepartureUs = reader.ReadSigned(), ClearedToken = reader.ReadSigned() };
 
@@ -417,10 +428,7 @@ internal static class GatewayCodec
         if (reply.Status is ReplyStatus.Invalid or ReplyStatus.Denied or ReplyStatus.Suspended or ReplyStatus.SlotUnavailable)
             writer.WriteString(reply.Reason);
         if (reply.Status == ReplyStatus.Overtaken)
-        {
-            writer.WriteSigned(reply.LaterWrite!.Token);
-            writer.WriteInt32(reply.LaterWrite.AgeMs);
-        }
+            Write(writer, reply.LaterWrite!);
         if (reply.Status != ReplyStatus.Done)
             return;
         var optional =
@@ -497,7 +505,7 @@ internal static class GatewayCodec
             Reason = status is ReplyStatus.Invalid or ReplyStatus.Denied or ReplyStatus.Suspended or ReplyStatus.SlotUnavailable
                 ? reader.ReadString()
                 : "",
-            LaterWrite = status == ReplyStatus.Overtaken ? new LaterWrite(reader.ReadSigned(), reader.ReadInt32()) : null,
+            LaterWrite = status == ReplyStatus.Overtaken ? ReadLaterWrite(ref reader) : null,
             Outcome = outcome,
             DelayMs = delayMs,
             IsSpeculative = (bits & WasSpeculative) != 0,

@@ -121,7 +121,12 @@ internal static class GoldenMessages
             new RequestBatch(
                 Boot,
                 77,
-                [Request(Operation.Increment(-1)) with { Arrival = new(1, 2) { DepartureUs = 3, ClearedToken = 4 } }]
+                [
+                    Request(Operation.Increment(-1)) with
+                    {
+                        Arrival = new(1, 2) { DepartureUs = 3, ClearedToken = 4 },
+                    },
+                ]
             ),
             "0103 0000000000000000 0102030405060708 4D01"
                 + "1112131415161718 09021901AC0202 0102030405060708 01AC0202 0102030405060708 0502676F 06000001 02020608"
@@ -136,11 +141,11 @@ internal static class GoldenMessages
                         Id = Id,
                         Attempt = 1,
                         Status = ReplyStatus.Overtaken,
-                        LaterWrite = new(Token: 3, AgeMs: 4),
+                        LaterWrite = new(Token: 3, AgeMs: 4) { EarlierAgeMs = 5 },
                     },
                 ]
             ),
-            "0104 0000000000000000 0101 11 111213141516171809 01 00 00 00 0604"
+            "0104 0000000000000000 0101 11 111213141516171809 01 00 00 00 0604 00 05"
         ),
         (
             "every operation",

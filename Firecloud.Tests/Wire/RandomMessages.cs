@@ -365,6 +365,9 @@ internal sealed class RandomMessages(Random random)
             Arrival = NextBool() ? Arrival() : null,
         };
 
+    private LaterWrite LaterWrite() =>
+        new(random.NextInt64(), random.Next()) { EarlierVersion = Version(), EarlierAgeMs = random.Next() };
+
     private WriteArrival Arrival() =>
         new(random.NextInt64(), random.Next()) { DepartureUs = random.NextInt64(), ClearedToken = random.NextInt64() };
 
@@ -466,7 +469,7 @@ internal sealed class RandomMessages(Random random)
         if (reply.Status is ReplyStatus.Invalid or ReplyStatus.Denied or ReplyStatus.Suspended or ReplyStatus.SlotUnavailable)
             return reply with { Reason = $"zu groß: {NextUInt64()}" };
         if (reply.Status == ReplyStatus.Overtaken)
-            return reply with { LaterWrite = new LaterWrite(random.NextInt64(), random.Next()) };
+            return reply with { LaterWrite = LaterWrite() };
         if (reply.Status != ReplyStatus.Done)
             return reply;
         var expiry = Expiry();

@@ -19,7 +19,7 @@ internal sealed class HandOverTracker(ProposerContext context)
     private readonly Dictionary<int, HandOverBatch> _outbox = [];
     private HandOver? _active;
     private Ballot _releasedBallot; // The last log ballot whose holder this coordinator has waited for.
-    private long _claimedMs;
+    private long? _claimedMs; // The time at which the last claim was sent, or null if its holder has not released in time.
 
     public bool IsActive => _active is not null;
 
@@ -31,8 +31,7 @@ internal sealed class HandOverTracker(ProposerContext context)
     public IReadOnlyList<HeldRequest> Held => _active?.Held ?? [];
 
     /// <summary>Gets the time until which the previous owner may have started writes, in monotonic milliseconds.</summary>
-    public long OwnerActiveUntilMs =>
-        !_releasedBallot.IsNone && _releasedBallot == LogOwner.HighestSeen ? _claimedMs : context.NowMs;
+    public long OwnerActiveUntilMs => (_releasedBallot == LogOwner.HighestSeen ? _claimedMs : null) ?? context.NowMs;
 
     private ShardOwner LogOwner => context.Log.Owner;
 
@@ -101,7 +100,11 @@ internal sealed class HandOverTracker(ProposerContext context)
         var messages = new (int, HandOverBatch)[_outbox.Count];
         var count = 0;
         foreach (var (member, batch) in _outbox)
+        {
             messages[count++] = (member, batch);
+            if (!batch.Claim.IsNone)
+                _active?.ClaimSentMs = context.NowMs;
+        }
         _outbox.Clear();
         return messages;
     }
@@ -109,7 +112,6 @@ internal sealed class HandOverTracker(ProposerContext context)
     private void SendClaims(MemberSet members, Ballot claim)
     {
         var handOver = GetOrStart();
-        _claimedMs = context.NowMs;
         handOver.Awaited = members;
         handOver.Claimed = LogOwner.HighestSeen;
         foreach (var member in members)
@@ -129,6 +131,7 @@ internal sealed class HandOverTracker(ProposerContext context)
             handOver.Claimants = [];
             handOver.IsReleasing = false;
         }
+        var hasReleased = handOver.Awaited.IsEmpty;
         handOver.Awaited &= OtherRespondingMembers;
         var awaitsEpoch = handOver.Successor.Epoch > context.Configuration.Epoch;
         if (!isOverdue && (awaitsEpoch || !IsSettled))
@@ -136,6 +139,7 @@ internal sealed class HandOverTracker(ProposerContext context)
         // Do not claim again after a competing claim, or two coordinators could pass the shards back and forth forever.
         var isContested = !handOver.Claimed.IsNone && handOver.Successor > handOver.Claimed;
         _releasedBallot = isContested ? handOver.Successor : handOver.Claimed;
+        _claimedMs = hasReleased && !isOverdue && !isContested ? handOver.ClaimSentMs : null;
         return true;
     }
 
@@ -152,6 +156,8 @@ internal sealed class HandOverTracker(ProposerContext context)
         public MemberSet Awaited { get; set; }
 
         public Ballot Claimed { get; set; }
+
+        public long? ClaimSentMs { get; set; }
 
         public bool IsReleasing { get; set; }
 

@@ -57,7 +57,7 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         if (version.IsNone || version.Ballot.Boot == boot || !IsTracked(key))
             return;
         var writtenMs = EarlierOwners.GetWrittenByMs(shard, version, nowMs);
-        GetOrAdd(key, record, writtenMs, nowMs).AddOther(writtenMs);
+        GetOrAdd(key, Record.None, knownMs: 0, nowMs).Earlier = new EarlierWrite(version, writtenMs);
     }
 
     /// <summary>Returns the write that may have overtaken a request, or null if the request may execute.</summary>
@@ -71,8 +71,18 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
             return new LaterWrite(Token: 0, AgeMs: 0);
         // Only the gateway can compare this time with the departure, because the delay of its request is unknown here.
         var otherMs = Math.Max(isOwnGateway ? entry.OtherMs : entry.LatestMs, EarlierOwners.GetUnknownUntilMs(shard));
-        return otherMs == arrival.ClearedToken ? null : new LaterWrite(otherMs, (int)Math.Clamp(nowMs - otherMs, 0, int.MaxValue));
+        var earlierMs = entry.Earlier?.Ms ?? 0;
+        var token = otherMs + earlierMs; // Both only increase.
+        if (token == arrival.ClearedToken)
+            return null;
+        return new LaterWrite(token, GetAgeMs(otherMs, nowMs))
+        {
+            EarlierVersion = entry.Earlier?.Version ?? RecordVersion.None,
+            EarlierAgeMs = GetAgeMs(earlierMs, nowMs),
+        };
     }
+
+    private static int GetAgeMs(long ms, long nowMs) => ms == 0 ? int.MaxValue : (int)Math.Clamp(nowMs - ms, 0, int.MaxValue);
 
     // Unrelated transactions reuse a commit slot, and a page is written only once.
     private static bool IsTracked(Key key) => !TransactionKeys.IsSlot(key.Span) && !PageKeys.Contains(key.Span);
@@ -87,14 +97,13 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         ref var entry = ref _entries[(int)key.Hash & (_entries.Length - 1)];
         if (entry.KeyHash == key.Hash)
             return ref entry;
-        var hadKeyUntilMs = entry.EvictedMs;
-        var earlierMs = hadKeyUntilMs <= knownMs ? 0 : Math.Max(entry.UntracedMs, GetWrittenByMs(record, hadKeyUntilMs, nowMs));
+        var lastMs = entry.EvictedMs <= knownMs ? 0 : Math.Max(entry.UntracedMs, GetWrittenByMs(record, entry.EvictedMs, nowMs));
         entry = new Entry
         {
             KeyHash = key.Hash,
-            LatestMs = earlierMs,
-            OtherMs = earlierMs,
-            EvictedMs = Math.Max(entry.EvictedMs, entry.LatestMs),
+            LatestMs = lastMs,
+            OtherMs = lastMs,
+            EvictedMs = Math.Max(entry.EvictedMs, Math.Max(entry.LatestMs, entry.Earlier?.Ms ?? 0)),
             UntracedMs = entry.IsUntraced ? Math.Max(entry.UntracedMs, entry.LatestMs) : entry.UntracedMs,
         };
         return ref entry;
@@ -110,10 +119,15 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         return version.Ballot.Boot == boot ? Math.Min(maxMs, ownVersions.GetAssignedByMs(version.Sequence, nowMs)) : maxMs;
     }
 
+    private sealed record EarlierWrite(RecordVersion Version, long Ms);
+
     // Times in milliseconds are on this node's monotonic clock, and 0 means never.
     private struct Entry
     {
         public ulong KeyHash;
+
+        // The last write of an earlier owner. The other fields do not include it.
+        public EarlierWrite? Earlier;
 
         // The latest arrival of any write of the key.
         public long LatestMs;

@@ -58,6 +58,32 @@ public class InterruptionTests
         Assert.Equal(isRefused ? [] : [5L], TakeRequests().Select(request => request.Arrival!.ClearedToken));
     }
 
+    [Theory]
+    [InlineData(5, false)]
+    [InlineData(6, true)]
+    public void Gateway_dates_the_write_of_an_earlier_owner_by_its_own_replies(ulong sequence, bool isRefused)
+    {
+        Submit(new Client(this));
+        var done = new Reply
+        {
+            Id = Assert.Single(TakeRequests()).Id,
+            Attempt = 1,
+            Status = ReplyStatus.Done,
+            Outcome = Outcome.Applied,
+            Ballot = OwnerBallot,
+            Chosen = new RecordVersion(OwnerBallot, 5),
+        };
+        _node.Gateway.OnReply(0, done);
+        var client = new Client(this) { HasClosed = true };
+        Run(LongMs);
+        var call = Submit(client);
+
+        var earlier = new LaterWrite(Token: 5, int.MaxValue) { EarlierVersion = new RecordVersion(OwnerBallot, sequence) };
+        RejectAsOvertaken(Assert.Single(TakeRequests()), earlier);
+
+        Assert.Equal(isRefused, call.Task.IsCompleted);
+    }
+
     [Fact]
     public void Write_of_a_departed_client_is_refused_while_a_member_cannot_check_it()
     {

@@ -72,7 +72,7 @@ public sealed class OvertakenWriteTests
         Advance(1000);
         _owner = CreateOwner(self: 1, above: _owner.Ballot);
         Advance(200);
-        Assert.Equal(200, RunDeparted(departureMs: StartMs).LaterWrite?.AgeMs);
+        Assert.Equal(200, RunDeparted(departureMs: StartMs).LaterWrite?.EarlierAgeMs);
     }
 
     [Fact]
@@ -84,7 +84,7 @@ public sealed class OvertakenWriteTests
         _nowMs += 3000;
         successor.Proposer.OnTick(_nowMs);
         _owner = successor.BecomeOwner(above: _owner.Ballot);
-        Assert.Equal(3000, RunDeparted(departureMs: _nowMs - 1000).LaterWrite?.AgeMs);
+        Assert.Equal(3000, RunDeparted(departureMs: _nowMs - 1000).LaterWrite?.EarlierAgeMs);
     }
 
     [Theory]
