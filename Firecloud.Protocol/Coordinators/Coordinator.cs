@@ -531,7 +531,11 @@ internal sealed class Coordinator
                 output.Add(new(Destination.Coordinator, [member], Gateway.CreateBatch(part)));
         }
         foreach (var (member, batch) in _context.HandOvers.TakeMessages())
-            output.Add(new(Destination.Coordinator, [member], batch));
+        {
+            var listsKeys = batch.HasReleased && Gateway.SendsArrivals;
+            var settled = listsKeys ? _context.History.Settlements.List(member, _context.NowMs) : null;
+            output.Add(new(Destination.Coordinator, [member], batch with { Settled = settled }));
+        }
         Proposer.Refreshes.Complete(output);
         if (_context.Agreement.TakeRequest() is { } agreement)
             output.Add(new(Destination.Replica, [_self], agreement));

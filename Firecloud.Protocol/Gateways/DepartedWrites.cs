@@ -9,9 +9,6 @@ internal static class DepartedWrites
     // The monotonic clocks of the gateway and the owner advance in steps of a few milliseconds.
     private const int ClockToleranceMs = 10;
 
-    // A write whose reply arrives this soon after a departure counts as having been in flight at that time.
-    private const int InFlightMs = 20;
-
     /// <summary>Returns the time at which the client of a write was last waiting, or 0 if the write needs no check.</summary>
     public static long GetDepartureUs(PendingRequest pending, long nowMs)
     {
@@ -37,17 +34,14 @@ internal static class DepartedWrites
     }
 
     /// <summary>Returns true unless the writes that an owner has reported arrived before the client left.</summary>
-    public static bool IsOvertaken(PendingRequest pending, LaterWrite other, VersionTimes versions, long nowMs)
+    public static bool IsOvertaken(PendingRequest pending, LaterWrite other, RecentArrivals arrivals, long nowMs)
     {
         if (GetDepartureUs(pending, nowMs) is not (> 0 and var departureUs))
             return false;
-        var departureMs = departureUs / 1000;
-        var minAgeMs = nowMs - departureMs + ClockToleranceMs;
+        var minAgeMs = nowMs - (departureUs / 1000) + ClockToleranceMs;
         if (other.Token == 0 || other.AgeMs < minAgeMs)
             return true;
-        return !other.EarlierVersion.IsNone
-            && other.EarlierAgeMs < minAgeMs
-            && !versions.WasAssignedBy(other.EarlierVersion, departureMs + InFlightMs);
+        return other.EarlierAgeMs < minAgeMs && !arrivals.HasArrivedBy(other.EarlierRequest, departureUs);
     }
 
     /// <summary>

@@ -32,7 +32,7 @@ internal sealed class Gateway
     private readonly Random _jitter;
     private readonly Rules _rules;
     private readonly Dictionary<RequestId, PendingRequest> _pending = [];
-    private readonly VersionTimes _versionTimes = new();
+    private readonly RecentArrivals _arrivals = new();
     private readonly GatewayQueue _queue;
     private readonly DelayedResults _delayed;
     private readonly CellRoute _home;
@@ -194,8 +194,6 @@ internal sealed class Gateway
         {
             if (!pending.Operation.IsRead)
                 route.OnWriteDone(from, pending, _nowMs);
-            if (!pending.Operation.IsRead && pending.Flow.Client is not null)
-                _versionTimes.Add(pending.Operation.Kind == OperationKind.Commit ? reply.VisibleVersion : reply.Chosen, _nowMs);
             var revealsValueSize = pending.Operation.IsGet || pending.Operation.IsBlind;
             if (route != _home && revealsValueSize)
                 RecordValueSize(pending.Key, pending.Operation.IsGet ? reply.Value : pending.Operation.Value);
@@ -375,7 +373,7 @@ internal sealed class Gateway
 
     private void OnOvertaken(PendingRequest pending, int from, LaterWrite other)
     {
-        pending.IsOvertaken = DepartedWrites.IsOvertaken(pending, other, _versionTimes, _nowMs);
+        pending.IsOvertaken = DepartedWrites.IsOvertaken(pending, other, _arrivals, _nowMs);
         pending.ClearedToken = other.Token;
         if (pending.IsOvertaken)
             Stop(pending, isInFlight: false);
@@ -564,6 +562,8 @@ internal sealed class Gateway
             PrincipalTag = isClient ? default : pending.Flow.PrincipalTag,
             Arrival = SendsArrivals ? DepartedWrites.CreateArrival(pending, _nowMs) : null,
         };
+        if (request.Arrival is { } arrival)
+            _arrivals.Add(request.Id.Number, arrival.ArrivedUs);
         DepartedWrites.Enqueue(route.Outbox[to], request);
     }
 

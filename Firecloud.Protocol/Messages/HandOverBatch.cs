@@ -9,4 +9,14 @@ namespace Firecloud.Protocol.Messages;
 /// shards. A ballot of a later epoch also asks it to hold its requests until it has installed that epoch.
 /// </param>
 /// <param name="HasReleased">True if the sender has given up its shards in response to the receiver's claim.</param>
-internal sealed record HandOverBatch(int From, Ballot Claim, bool HasReleased);
+internal sealed record HandOverBatch(int From, Ballot Claim, bool HasReleased)
+{
+    /// <summary>The maximum length of <see cref="Settled"/>.</summary>
+    public const int MaxSettledKeys = 2048;
+
+    /// <summary>
+    /// Gets the hashes of all keys that the sender has settled since it replaced the receiver, each with the time since then in
+    /// milliseconds. The value is null if the sender cannot list them.
+    /// </summary>
+    public IReadOnlyList<(ulong KeyHash, int AgeMs)>? Settled { get; init; }
+}

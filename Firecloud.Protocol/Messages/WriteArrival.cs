@@ -1,5 +1,3 @@
-using Firecloud.Protocol.Model;
-
 namespace Firecloud.Protocol.Messages;
 
 /// <summary>
@@ -26,9 +24,9 @@ internal sealed record WriteArrival(long ArrivedUs, int AgeMs)
 /// <param name="AgeMs">The minimum time since the last write from another gateway arrived, in milliseconds.</param>
 internal sealed record LaterWrite(long Token, int AgeMs)
 {
-    /// <summary>Gets the version of the last write of an earlier owner, or none.</summary>
-    public RecordVersion EarlierVersion { get; init; }
+    /// <summary>Gets the minimum time since the last write of an earlier owner, in milliseconds.</summary>
+    public int EarlierAgeMs { get; init; } = int.MaxValue;
 
-    /// <summary>Gets the minimum time since <see cref="EarlierVersion"/> was written, in milliseconds.</summary>
-    public int EarlierAgeMs { get; init; }
+    /// <summary>Gets the request number of that write if it came from the same gateway, and otherwise 0.</summary>
+    public ulong EarlierRequest { get; init; }
 }

@@ -19,6 +19,10 @@ internal static class GatewayCodec
     private const byte HasDelay = 64;
     private const byte HasReadVersion = 128;
 
+    // The flags of a hand-over.
+    private const byte HasReleased = 1;
+    private const byte HasSettledKeys = 2;
+
     // The bits of an operation's flags byte.
     private const byte ReturnsOld = 1;
     private const byte ReturnsExpiry = 2;
@@ -109,11 +113,27 @@ internal static class GatewayCodec
     {
         writer.WriteMember(batch.From);
         writer.WriteBallot(batch.Claim);
-        writer.WriteByte(batch.HasReleased ? (byte)1 : (byte)0);
+        writer.WriteByte((byte)((batch.HasReleased ? HasReleased : 0) | (batch.Settled is null ? 0 : HasSettledKeys)));
+        if (batch.Settled is null)
+            return;
+        writer.WriteInt32(batch.Settled.Count);
+        foreach (var (keyHash, ageMs) in batch.Settled)
+        {
+            writer.WriteFixed64(keyHash);
+            writer.WriteInt32(ageMs);
+        }
     }
 
-    public static HandOverBatch ReadHandOvers(ref ByteReader reader) =>
-        new(reader.ReadMember(), reader.ReadBallot(), HasReleased: reader.ReadFlags(1) != 0);
+    public static HandOverBatch ReadHandOvers(ref ByteReader reader)
+    {
+        var from = reader.ReadMember();
+        var claim = reader.ReadBallot();
+        var flags = reader.ReadFlags(HasReleased | HasSettledKeys);
+        var settled = (flags & HasSettledKeys) == 0 ? null : new (ulong, int)[reader.ReadCount(9)];
+        for (var i = 0; i < settled?.Length; i++)
+            settled[i] = (reader.ReadFixed64(), reader.ReadInt32());
+        return new HandOverBatch(from, claim, (flags & HasReleased) != 0) { Settled = settled };
+    }
 
     public static void Write(ByteWriter writer, RequestReport report)
     {
@@ -180,12 +200,12 @@ internal static class GatewayCodec
     {
         writer.WriteSigned(write.Token);
         writer.WriteInt32(write.AgeMs);
-        writer.WriteVersion(write.EarlierVersion);
         writer.WriteInt32(write.EarlierAgeMs);
+        writer.WriteVarint(write.EarlierRequest);
     }
 
     private static LaterWrite ReadLaterWrite(ref ByteReader reader) =>
-        new(reader.ReadSigned(), reader.ReadInt32()) { EarlierVersion = reader.ReadVersion(), EarlierAgeMs = reader.ReadInt32() };
+        new(reader.ReadSigned(), reader.ReadInt32()) { EarlierAgeMs = reader.ReadInt32(), EarlierRequest = reader.ReadVarint() };
 
     private static WriteArrival ReadArrival(ref ByteReader reader) =>
         new(reader.ReadSigned(), reader.ReadInt32()) { DepartureUs = reader.ReadSigned(), ClearedToken = reader.ReadSigned() };

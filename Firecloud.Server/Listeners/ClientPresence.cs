@@ -122,7 +122,7 @@ internal sealed class ClientPresence : IRemoteClient
     private void OnClosed()
     {
         lock (_lock)
-            _closedMs ??= _time.MonotonicMs();
+            _closedMs ??= _time.MonotonicMs() - TcpProgress.GetCloseAgeMs(_socket);
     }
 
     private void Observe(long nowMs)
@@ -130,7 +130,7 @@ internal sealed class ClientPresence : IRemoteClient
         if (nowMs == _observedMs)
             return;
         if (!HasClosed && TcpProgress.HasPeerClosed(_socket))
-            _closedMs = nowMs;
+            OnClosed();
         if (HasClosed)
         {
             // Only a client that has kept its receiving side open acknowledges further output.

@@ -16,8 +16,10 @@ internal static class TcpProgress
     private const int TcpUserTimeoutOption = 18;
     private const int StateOffset = 0;
     private const int EstablishedState = 1;
+    private const int CloseWaitState = 8;
     private const int UnackedOffset = 24;
     private const int LastDataReceivedOffset = 52;
+    private const int LastAckReceivedOffset = 56;
     private const int BytesAckedOffset = 120;
     private const int NotSentBytesOffset = 144;
 
@@ -38,6 +40,12 @@ internal static class TcpProgress
     /// Returns the time since the kernel last received data from the peer, in milliseconds, or 0 if the time is unavailable.
     /// </summary>
     public static long GetInputAgeMs(Socket? socket) => ReadInfo<uint>(socket, LastDataReceivedOffset);
+
+    /// <summary>
+    /// Returns the minimum time since the peer closed its sending side, in milliseconds, or 0 if the time is unavailable.
+    /// </summary>
+    public static long GetCloseAgeMs(Socket? socket) =>
+        ReadInfo<byte>(socket, StateOffset) == CloseWaitState ? ReadInfo<uint>(socket, LastAckReceivedOffset) : 0;
 
     /// <summary>Makes Linux hold back partial segments, or send them. This method has no effect on other systems.</summary>
     public static void SetCork(Socket? socket, bool isCorked)

@@ -141,11 +141,11 @@ internal static class GoldenMessages
                         Id = Id,
                         Attempt = 1,
                         Status = ReplyStatus.Overtaken,
-                        LaterWrite = new(Token: 3, AgeMs: 4) { EarlierAgeMs = 5 },
+                        LaterWrite = new(Token: 3, AgeMs: 4) { EarlierAgeMs = 5, EarlierRequest = 6 },
                     },
                 ]
             ),
-            "0104 0000000000000000 0101 11 111213141516171809 01 00 00 00 0604 00 05"
+            "0104 0000000000000000 0101 11 111213141516171809 01 00 00 00 0604 05 06"
         ),
         (
             "every operation",
@@ -239,6 +239,11 @@ internal static class GoldenMessages
         ),
         ("cache space", new CacheSpace(1, -2, IsFull: true), "0141 0000000000000000 01 03 02"),
         ("recent use", new RecentUse([(300, 5)]), "0142 0000000000000000 01 AC02 0A"),
+        (
+            "a release with settled keys",
+            new HandOverBatch(1, Ballot.None, HasReleased: true) { Settled = [(Boot, 5)] },
+            "013F 0000000000000000 01 00 03 01 0102030405060708 05"
+        ),
         ("hand-overs", new HandOverBatch(1, Ballot, HasReleased: true), "013F 0000000000000000 01 01AC0202 0102030405060708 01"),
         (
             "heartbeat response",

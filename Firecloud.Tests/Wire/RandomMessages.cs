@@ -33,7 +33,10 @@ internal sealed class RandomMessages(Random random)
             ),
             MessageKind.CacheSpace => new CacheSpace(Member(), (long)NextUInt64(), NextBool()),
             MessageKind.RecentUse => new RecentUse(RandomArray(() => (Shard(), (long)NextUInt64()))),
-            MessageKind.HandOvers => new HandOverBatch(Member(), Ballot(), NextBool()),
+            MessageKind.HandOvers => new HandOverBatch(Member(), Ballot(), NextBool())
+            {
+                Settled = NextBool() ? RandomArray(() => (NextUInt64(), random.Next())) : null,
+            },
             MessageKind.Heartbeat => new Heartbeat(Member(), NextUInt64(), NextUInt64())
             {
                 StoreWatermarks = RandomArray(() => new StoreWatermark(NextUInt64(), NextUInt64())),
@@ -366,7 +369,7 @@ internal sealed class RandomMessages(Random random)
         };
 
     private LaterWrite LaterWrite() =>
-        new(random.NextInt64(), random.Next()) { EarlierVersion = Version(), EarlierAgeMs = random.Next() };
+        new(random.NextInt64(), random.Next()) { EarlierRequest = NextUInt64(), EarlierAgeMs = random.Next() };
 
     private WriteArrival Arrival() =>
         new(random.NextInt64(), random.Next()) { DepartureUs = random.NextInt64(), ClearedToken = random.NextInt64() };

@@ -42,6 +42,13 @@ internal sealed class EarlierOwners
     /// </summary>
     public void OnResumedAsOwner(long nowMs) => _ignoresActivityUntilMs = nowMs + BacklogMs;
 
+    /// <summary>Records that the previous owner has listed the keys that it settled, so its activity hides nothing.</summary>
+    public void ClearActivity()
+    {
+        foreach (var shard in _shards.Values)
+            shard.ActiveMs = 0;
+    }
+
     /// <summary>Records the shards that come from another cell, of whose owner nothing is known.</summary>
     public void OnConfiguration(Configuration previous, Configuration next, long nowMs)
     {

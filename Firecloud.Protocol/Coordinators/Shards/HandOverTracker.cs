@@ -19,7 +19,7 @@ internal sealed class HandOverTracker(ProposerContext context)
     private readonly Dictionary<int, HandOverBatch> _outbox = [];
     private HandOver? _active;
     private Ballot _releasedBallot; // The last log ballot whose holder this coordinator has waited for.
-    private long? _claimedMs; // The time at which the last claim was sent, or null if its holder has not released in time.
+    private (HandOverBatch, long)? _release;
 
     public bool IsActive => _active is not null;
 
@@ -30,8 +30,11 @@ internal sealed class HandOverTracker(ProposerContext context)
 
     public IReadOnlyList<HeldRequest> Held => _active?.Held ?? [];
 
-    /// <summary>Gets the time until which the previous owner may have started writes, in monotonic milliseconds.</summary>
-    public long OwnerActiveUntilMs => (_releasedBallot == LogOwner.HighestSeen ? _claimedMs : null) ?? context.NowMs;
+    /// <summary>
+    /// Gets the response with which the current holder of the log has released it in time, and the time at which the claim was
+    /// sent. The value is null if the holder may have continued to write.
+    /// </summary>
+    public (HandOverBatch Response, long ClaimedMs)? LastRelease => _releasedBallot == LogOwner.HighestSeen ? _release : null;
 
     private ShardOwner LogOwner => context.Log.Owner;
 
@@ -79,8 +82,11 @@ internal sealed class HandOverTracker(ProposerContext context)
     {
         if (!batch.Claim.IsNone)
             Release([batch.From], batch.Claim);
-        if (batch.HasReleased)
-            _active?.Awaited = _active.Awaited.Without(batch.From);
+        if (!batch.HasReleased || _active is not { } handOver)
+            return;
+        if (handOver.Awaited.Contains(batch.From) && handOver.Claimed.Node == batch.From)
+            handOver.Response = batch;
+        handOver.Awaited = handOver.Awaited.Without(batch.From);
     }
 
     /// <summary>Advances the hand-over, and returns the held requests if it has ended.</summary>
@@ -131,7 +137,6 @@ internal sealed class HandOverTracker(ProposerContext context)
             handOver.Claimants = [];
             handOver.IsReleasing = false;
         }
-        var hasReleased = handOver.Awaited.IsEmpty;
         handOver.Awaited &= OtherRespondingMembers;
         var awaitsEpoch = handOver.Successor.Epoch > context.Configuration.Epoch;
         if (!isOverdue && (awaitsEpoch || !IsSettled))
@@ -139,7 +144,8 @@ internal sealed class HandOverTracker(ProposerContext context)
         // Do not claim again after a competing claim, or two coordinators could pass the shards back and forth forever.
         var isContested = !handOver.Claimed.IsNone && handOver.Successor > handOver.Claimed;
         _releasedBallot = isContested ? handOver.Successor : handOver.Claimed;
-        _claimedMs = hasReleased && !isOverdue && !isContested ? handOver.ClaimSentMs : null;
+        var isTimely = !isOverdue && !isContested;
+        _release = isTimely && handOver is { Response: { } response, ClaimSentMs: { } claimedMs } ? (response, claimedMs) : null;
         return true;
     }
 
@@ -158,6 +164,8 @@ internal sealed class HandOverTracker(ProposerContext context)
         public Ballot Claimed { get; set; }
 
         public long? ClaimSentMs { get; set; }
+
+        public HandOverBatch? Response { get; set; }
 
         public bool IsReleasing { get; set; }
 

@@ -37,7 +37,7 @@ internal sealed class Takeover(ProposerContext context, CommitLog log)
     {
         var holdsLog = log.Owner.IsOwner;
         if (!holdsLog)
-            context.History.EarlierOwners.TakeoverMs = context.HandOvers.OwnerActiveUntilMs;
+            context.History.OnTakeover(log.Owner.HighestSeen, context.HandOvers.LastRelease, context.NowMs);
         TakeBallot(owner);
         if (holdsLog)
             return;

@@ -15,8 +15,19 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
 {
     private const int MinEntries = 4;
     private const int MaxEntries = 1 << 17;
+    private const int MaxReturnedKeys = 4096;
 
+    // The time in which a gateway repeats a request after an Overtaken reply.
+    private const int RepeatMs = 500;
+
+    private readonly HashSet<Key> _returnedKeys = [];
+    private long _returnedMs;
     private Entry[]? _entries;
+
+    // The boot ID of the previous owner if it has listed the keys that it settled.
+    private ulong? _listedOwner;
+
+    public InterimSettlements Settlements { get; } = new();
 
     public EarlierOwners EarlierOwners { get; } = new();
 
@@ -31,10 +42,12 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         if (!IsTracked(key))
             return;
         var arrivedMs = nowMs - (request.Arrival?.AgeMs ?? 0);
-        ref var entry = ref GetOrAdd(key, previous, arrivedMs, nowMs);
+        ref var entry = ref GetOrAdd(key.Hash, previous, arrivedMs, nowMs);
         if (previous is null)
             entry.AddOther(EarlierOwners.TakeoverMs);
         entry.IsUntraced = !storesRecord;
+        if (!storesRecord)
+            Settlements.Add(key.Hash, arrivedMs);
         if (request.Arrival is not { } arrival)
         {
             entry.AddOther(arrivedMs);
@@ -53,19 +66,59 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
     /// <summary>Records the write of an earlier owner, before this owner can replace its version.</summary>
     public void OnLoaded(Key key, int shard, Record record, long nowMs)
     {
-        var version = GetLastWrite(record);
+        var version = record.Exists && record.Version.Ballot.Boot == _listedOwner ? GetLastRequest(record) : GetLastWrite(record);
         if (version.IsNone || version.Ballot.Boot == boot || !IsTracked(key))
             return;
         var writtenMs = EarlierOwners.GetWrittenByMs(shard, version, nowMs);
-        GetOrAdd(key, Record.None, knownMs: 0, nowMs).Earlier = new EarlierWrite(version, writtenMs);
+        var request = record.RecentRequests is [.., var last] && last.Version == version ? last.Id : default;
+        GetOrAdd(key.Hash, Record.None, knownMs: 0, nowMs).Earlier = new EarlierWrite(request, writtenMs);
     }
 
-    /// <summary>Returns the write that may have overtaken a request, or null if the request may execute.</summary>
+    /// <summary>Records that this node is taking the shards.</summary>
+    /// <param name="previous">The log ballot of the previous owner.</param>
+    /// <param name="release">The owner's response to this node's claim and the time of that claim, or null.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    public void OnTakeover(Ballot previous, (HandOverBatch Response, long ClaimedMs)? release, long nowMs)
+    {
+        EarlierOwners.TakeoverMs = release?.ClaimedMs ?? nowMs;
+        if (previous.IsNone || previous.Boot == boot)
+            return;
+        Settlements.Start(previous.Node);
+        _listedOwner = release?.Response.Settled is null ? null : previous.Boot;
+        if (_listedOwner is not null)
+            EarlierOwners.ClearActivity();
+        foreach (var (keyHash, ageMs) in release?.Response.Settled ?? [])
+        {
+            ref var entry = ref GetOrAdd(keyHash, record: null, nowMs - ageMs, nowMs);
+            entry.AddOther(nowMs - ageMs);
+            entry.IsUntraced = true;
+        }
+    }
+
+    /// <summary>Returns the writes that a request's gateway must examine first, or null if the request may execute.</summary>
     public LaterWrite? FindLaterWrite(Request request, int shard, Record record, long nowMs)
     {
-        if (request.Arrival is not { DepartureUs: > 0 } arrival || !IsTracked(request.Key))
+        if (request.Arrival is not { } arrival)
             return null;
-        ref var entry = ref GetOrAdd(request.Key, record, knownMs: 0, nowMs);
+        if (_returnedKeys.Count > 0 && nowMs - _returnedMs > RepeatMs)
+            _returnedKeys.Clear();
+        // While a write is on its way back to its gateway, the writes behind it take the same detour, or they would overtake it.
+        if (arrival.DepartureUs == 0)
+        {
+            var mustFollow = _returnedKeys.Count > 0 && arrival.ClearedToken == 0 && _returnedKeys.Contains(request.Key);
+            return mustFollow ? new LaterWrite(Token: -1, int.MaxValue) : null;
+        }
+        if (!IsTracked(request.Key) || FindLaterWrite(request, arrival, shard, record, nowMs) is not { } other)
+            return null;
+        _returnedMs = nowMs;
+        if (_returnedKeys.Count < MaxReturnedKeys)
+            _returnedKeys.Add(request.Key);
+        return other;
+    }
+
+    private LaterWrite? FindLaterWrite(Request request, WriteArrival arrival, int shard, Record record, long nowMs)
+    {
+        ref var entry = ref GetOrAdd(request.Key.Hash, record, knownMs: 0, nowMs);
         var isOwnGateway = entry.Gateway == request.Id.Client;
         if (isOwnGateway && entry.GatewayUs > arrival.DepartureUs)
             return new LaterWrite(Token: 0, AgeMs: 0);
@@ -77,7 +130,7 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
             return null;
         return new LaterWrite(token, GetAgeMs(otherMs, nowMs))
         {
-            EarlierVersion = entry.Earlier?.Version ?? RecordVersion.None,
+            EarlierRequest = entry.Earlier?.Request.Client == request.Id.Client ? entry.Earlier.Request.Number : 0,
             EarlierAgeMs = GetAgeMs(earlierMs, nowMs),
         };
     }
@@ -90,17 +143,20 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
     // A key without a record may have had a tombstone, which the purge watermark covers.
     private static RecordVersion GetLastWrite(Record record) => record.Exists ? record.Version : record.DedupWatermark;
 
+    private static RecordVersion GetLastRequest(Record record) =>
+        record.RecentRequests is [.., var last] ? RecordVersion.Max(record.Modified, last.Version) : record.Modified;
+
     // The caller records a write at knownMs, which makes the earlier history of the key irrelevant.
-    private ref Entry GetOrAdd(Key key, Record? record, long knownMs, long nowMs)
+    private ref Entry GetOrAdd(ulong keyHash, Record? record, long knownMs, long nowMs)
     {
         _entries ??= new Entry[BitOperations.RoundUpToPowerOf2((uint)Math.Clamp(maxCachedKeys / 4, MinEntries, MaxEntries))];
-        ref var entry = ref _entries[(int)key.Hash & (_entries.Length - 1)];
-        if (entry.KeyHash == key.Hash)
+        ref var entry = ref _entries[(int)keyHash & (_entries.Length - 1)];
+        if (entry.KeyHash == keyHash)
             return ref entry;
         var lastMs = entry.EvictedMs <= knownMs ? 0 : Math.Max(entry.UntracedMs, GetWrittenByMs(record, entry.EvictedMs, nowMs));
         entry = new Entry
         {
-            KeyHash = key.Hash,
+            KeyHash = keyHash,
             LatestMs = lastMs,
             OtherMs = lastMs,
             EvictedMs = Math.Max(entry.EvictedMs, Math.Max(entry.LatestMs, entry.Earlier?.Ms ?? 0)),
@@ -119,7 +175,7 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         return version.Ballot.Boot == boot ? Math.Min(maxMs, ownVersions.GetAssignedByMs(version.Sequence, nowMs)) : maxMs;
     }
 
-    private sealed record EarlierWrite(RecordVersion Version, long Ms);
+    private sealed record EarlierWrite(RequestId Request, long Ms);
 
     // Times in milliseconds are on this node's monotonic clock, and 0 means never.
     private struct Entry

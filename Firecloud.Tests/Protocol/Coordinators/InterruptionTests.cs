@@ -59,27 +59,18 @@ public class InterruptionTests
     }
 
     [Theory]
-    [InlineData(5, false)]
-    [InlineData(6, true)]
-    public void Gateway_dates_the_write_of_an_earlier_owner_by_its_own_replies(ulong sequence, bool isRefused)
+    [InlineData(-50, false)]
+    [InlineData(50, true)]
+    public void Gateway_dates_its_own_write_at_an_earlier_owner_by_the_arrival(int offsetMs, bool isRefused)
     {
-        Submit(new Client(this));
-        var done = new Reply
-        {
-            Id = Assert.Single(TakeRequests()).Id,
-            Attempt = 1,
-            Status = ReplyStatus.Done,
-            Outcome = Outcome.Applied,
-            Ballot = OwnerBallot,
-            Chosen = new RecordVersion(OwnerBallot, 5),
-        };
-        _node.Gateway.OnReply(0, done);
         var client = new Client(this) { HasClosed = true };
+        Submit(new Client(this) { ArrivedUs = client.ArrivedUs + (offsetMs * 1000) });
+        var earlier = Assert.Single(TakeRequests());
         Run(LongMs);
         var call = Submit(client);
 
-        var earlier = new LaterWrite(Token: 5, int.MaxValue) { EarlierVersion = new RecordVersion(OwnerBallot, sequence) };
-        RejectAsOvertaken(Assert.Single(TakeRequests()), earlier);
+        var other = new LaterWrite(Token: 5, int.MaxValue) { EarlierAgeMs = 0, EarlierRequest = earlier.Id.Number };
+        RejectAsOvertaken(Assert.Single(TakeRequests()), other);
 
         Assert.Equal(isRefused, call.Task.IsCompleted);
     }
@@ -262,7 +253,7 @@ public class InterruptionTests
 
         public bool HasClosed { get; set; }
 
-        public long ArrivedUs => _receivedMs * 1000;
+        public long ArrivedUs { get; init; } = test._nowMs * 1000;
 
         public bool MayHaveLeft() => test._node.Interruptions.HasWaitedThroughOutage(_receivedMs);
 

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Coordinators.Shards;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
@@ -45,6 +46,7 @@ public sealed class OvertakenWriteTests
         Assert.Equal(500, other.AgeMs);
         Assert.Equal(ReplyStatus.Done, RunDeparted(departureMs: _nowMs - 100, other.Token).Status);
 
+        Advance(1000);
         Run(OtherGateway, Make.Put("newer"), arrivedMs: _nowMs);
         Assert.Equal(0, RunDeparted(departureMs: _nowMs - 100, other.Token).LaterWrite!.AgeMs);
     }
@@ -85,6 +87,44 @@ public sealed class OvertakenWriteTests
         successor.Proposer.OnTick(_nowMs);
         _owner = successor.BecomeOwner(above: _owner.Ballot);
         Assert.Equal(3000, RunDeparted(departureMs: _nowMs - 1000).LaterWrite?.EarlierAgeMs);
+    }
+
+    [Fact]
+    public void Write_that_follows_a_returned_write_is_returned_once()
+    {
+        Run(OtherGateway, Make.Put("other"), arrivedMs: _nowMs);
+        Advance(1000);
+        Assert.Equal(ReplyStatus.Overtaken, RunDeparted(departureMs: _nowMs - 600).Status);
+
+        var arrival = new WriteArrival(_nowMs * 1000, AgeMs: 0);
+        var token = Run(OwnGateway, Make.Put("later"), arrival, key: null).LaterWrite!.Token;
+        Assert.Equal(
+            ReplyStatus.Done,
+            Run(OwnGateway, Make.Put("later"), arrival with { ClearedToken = token }, key: null).Status
+        );
+    }
+
+    [Theory]
+    [InlineData(false, false, true)]
+    [InlineData(true, false, false)]
+    [InlineData(true, true, true)]
+    public void Record_that_the_interim_owner_only_repeated_overtakes_unless_it_lists_its_settled_keys(
+        bool isListed,
+        bool isSettled,
+        bool isOvertaken
+    )
+    {
+        var history = new WriteHistory(boot: 1, maxCachedKeys: 1000, new LeaseClock());
+        var interim = Make.Ballot(2, node: 1, boot: 2);
+        var repeated = Make.BlindWriteRecord(Make.Version(1, 1), "own").WithVersion(new RecordVersion(interim, 1));
+        (ulong, int)[] settled = isSettled ? [(Make.Key.Hash, 100)] : [];
+        var release = new HandOverBatch(1, Ballot.None, HasReleased: true) { Settled = isListed ? settled : null };
+
+        history.OnTakeover(interim, (release, _nowMs), _nowMs);
+        history.OnLoaded(Make.Key, shard: 0, repeated, _nowMs);
+
+        var request = Make.Request(1, Make.Put("delayed")) with { Arrival = new(1, 1000) { DepartureUs = 1 } };
+        Assert.Equal(isOvertaken, history.FindLaterWrite(request, shard: 0, repeated, _nowMs) is not null);
     }
 
     [Theory]
