@@ -230,7 +230,7 @@ public sealed class RequestAttackTests
             )
         );
         Assert.Equal("OK [7] []", await textClient.RequestAsync(cluster.Ports[0], "PUT [x] [y] [7]"));
-        Assert.InRange((await cluster.GetAsync(0, "x")).Version.Ballot.Round, 1ul, 1000ul);
+        AssertRoundIsOrdinary((await cluster.GetAsync(0, "x")).Version);
     }
 
     private static async Task AssertAllNodesServeAsync(InProcessCluster cluster)
@@ -239,8 +239,14 @@ public sealed class RequestAttackTests
         {
             var put = await cluster.PutAsync(node, "k", $"{node}");
             Assert.Equal(ResultKind.Done, put.Kind);
-            Assert.InRange(put.Version.Ballot.Round, 1ul, 1000ul);
+            AssertRoundIsOrdinary(put.Version);
         }
+    }
+
+    private static void AssertRoundIsOrdinary(RecordVersion version)
+    {
+        var newClusterRound = Ballot.GetFirstRound(Epochs.First, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+        Assert.InRange(version.Ballot.Round, 1ul, newClusterRound + 1000);
     }
 
     // Retries the request until the reply is final, because a node may first respond with NotReady or Busy.

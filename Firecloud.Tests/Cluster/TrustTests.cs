@@ -278,7 +278,7 @@ public sealed class TrustTests
     {
         var key = new Key("planted");
         var shard = key.Shard(cluster.Node(1).Settings.Configuration.Shards);
-        var ballot = new Ballot(epoch, 1_000_000, 2, 7);
+        var ballot = new Ballot(epoch, Ballot.MaxRound / 4, 2, 7);
         var record = new Firecloud.Protocol.Model.Record
         {
             Version = new RecordVersion(ballot, 1),

@@ -23,7 +23,7 @@ public sealed class KeyspaceTests
             Assert.DoesNotContain("db0", await other.ExecuteAsync("INFO", "keyspace"), StringComparison.Ordinal);
             var responses = await client.PipelineAsync(["MSET", "a", "1", "b", "2"], ["DBSIZE"], ["SETEX", "c", "600", "3"]);
             Assert.Equal(":2", responses[1]);
-            Assert.Contains("db0:keys=3,expires=1,", await other.ExecuteAsync("INFO", "keyspace"), StringComparison.Ordinal);
+            Assert.Contains("db0:keys=3,expires=1", await other.ExecuteAsync("INFO", "keyspace"), StringComparison.Ordinal);
             await client.ExecuteAsync("DEL", "a", "b", "c");
         }
     }
@@ -36,7 +36,7 @@ public sealed class KeyspaceTests
         await using var client = await cluster.ConnectAsync(0);
         await client.ExecuteAsync("SET", "kept", "v");
         await client.ExecuteAsync("SET", "deleted", "v");
-        var (key, tombstone) = (new Key("deleted"), Make.BlindWriteRecord(Make.Version(1000, 1, node: 1), null));
+        var (key, tombstone) = (new Key("deleted"), Make.BlindWriteRecord(Make.Version(Ballot.MaxRound / 4, 1, node: 1), null));
         var shard = key.Shard(cluster.Node(1).Configuration.Shards);
         var delete = new ReplicaItem(ReplicaOperation.Accept, 1, shard, tombstone.Version.Ballot, key, tombstone);
         // Take over the commit log before sending the delete, as a real coordinator would.

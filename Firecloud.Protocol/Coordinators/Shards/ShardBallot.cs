@@ -46,8 +46,12 @@ internal sealed class ShardBallot(ProposerContext context, int shard)
 
     /// <summary>Gets the ballot that <see cref="Acquire"/> would take.</summary>
     /// <remarks>Without the boot ID, a restarted node could assign the same version to two values.</remarks>
-    public Ballot Next =>
-        new(context.Configuration.Epoch, Math.Max(HighestSeen.Round, Local.Round) + 1, context.Self, context.Boot);
+    public Ballot Next => new(context.Configuration.Epoch, NextRound, context.Self, context.Boot);
+
+    private ulong NextRound =>
+        HighestSeen.IsNone
+            ? Ballot.GetFirstRound(context.Configuration.Epoch, context.WallMs)
+            : Math.Max(HighestSeen.Round, Local.Round) + 1;
 
     /// <summary>Takes a new ballot that is higher than every ballot seen so far.</summary>
     public void Acquire()

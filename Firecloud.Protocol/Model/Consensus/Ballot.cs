@@ -33,6 +33,15 @@ internal readonly record struct Ballot(uint Epoch, ulong Round, int Node, ulong 
     /// </summary>
     public const ulong MaxRoundJump = 1024;
 
+    /// <summary>
+    /// Returns the round of a shard's first ballot. In a new cluster, it is the number of milliseconds since 2025. Rounds grow
+    /// more slowly than that, so the versions and fencing tokens exceed those of a cluster whose data is gone.
+    /// </summary>
+    /// <param name="epoch">The current epoch. A later epoch than the first already exceeds all rounds of the first.</param>
+    /// <param name="wallMs">The cluster time, in Unix milliseconds.</param>
+    public static ulong GetFirstRound(uint epoch, long wallMs) =>
+        epoch == Epochs.First ? (ulong)Math.Max(1, wallMs - Epochs.ClockOriginMs) : 1;
+
     /// <summary>Gets the empty ballot, which is lower than every real ballot.</summary>
     public static Ballot None => default;
 

@@ -26,7 +26,8 @@ internal static class Epochs
     /// </summary>
     public const uint MaxRestored = int.MaxValue;
 
-    private const long ClockOriginMs = 1_735_689_600_000; // 2025-01-01 00:00 UTC
+    /// <summary>The origin of the epochs and rounds that follow the clock (2025-01-01 UTC), in Unix milliseconds.</summary>
+    public const long ClockOriginMs = 1_735_689_600_000;
 
     /// <summary>Returns the epoch in which restored data is written. The result may exceed <see cref="MaxRestored"/>.</summary>
     /// <param name="savedEpoch">The highest epoch of the old cluster when the data was saved.</param>
