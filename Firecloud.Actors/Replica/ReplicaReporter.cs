@@ -30,7 +30,7 @@ internal sealed class ReplicaReporter(
     {
         counters.Records = store.Count;
         counters.Keys = store.Count - store.Pages.Records;
-        (counters.UserKeys, counters.ExpiringUserKeys, _, _) = store.Totals;
+        counters.UserKeys = store.Totals.Keys;
     }
 
     public void OnSyncCompleted(long durationMs, long nowMs)

@@ -60,9 +60,6 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of user (non-reserved) keys that have a value in the local replica.</summary>
     public long UserKeys { get; internal set; }
 
-    /// <summary>Gets the number of <see cref="UserKeys"/> that have an expiration time.</summary>
-    public long ExpiringUserKeys { get; internal set; }
-
     /// <summary>Gets the number of shards that the local coordinator owns.</summary>
     public long ShardsOwned { get; internal set; }
 

@@ -6,6 +6,14 @@ namespace Firecloud.Server.Ranges;
 /// <summary>Divides the key counts of the replicas, which cover all databases, among the databases.</summary>
 internal static class DatabaseSizes
 {
+    /// <summary>Returns true if databases 1 to 15 have at most the given number of keys, and reads no more than that.</summary>
+    /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
+    public static async Task<bool> IsCheapAsync(UserRanges ranges, int maxKeys)
+    {
+        var (count, remaining) = await ranges.WithDatabase(null).CountAsync(DatabaseKeys.Interval, maxKeys + 1, isReverse: false);
+        return count <= maxKeys && remaining is null;
+    }
+
     /// <summary>Returns the counts by database. The cost is proportional to the number of keys outside database 0.</summary>
     /// <param name="ranges">The range operations of a user without key prefixes.</param>
     /// <param name="totals">The counts of the replicas.</param>

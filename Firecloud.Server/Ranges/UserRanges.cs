@@ -76,6 +76,10 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     public UserRanges WithDatabase(int? database) =>
         new(node, user, cancellationToken, Flow) { OmittedShards = OmittedShards, Database = database };
 
+    /// <summary>Returns the same operations with the rights of a member. The work is still charged to the user.</summary>
+    public UserRanges WithMemberRights() =>
+        new(node, AccessPolicy.Member, cancellationToken, Flow) { OmittedShards = OmittedShards, Database = Database };
+
     /// <summary>Returns the stored key for a name.</summary>
     public Key ToKey(byte[] name) => new(DatabaseKeys.ToKey(Database ?? 0, name));
 

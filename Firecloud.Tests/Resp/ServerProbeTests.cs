@@ -27,12 +27,12 @@ public sealed class ServerProbeTests(ScriptServerFixture fixture)
     }
 
     [Theory]
-    [InlineData("boss", "[1-9]")]
-    [InlineData("app", "0")]
-    public async Task Info_has_the_fields_of_monitors_and_hides_the_same_totals_in_a_script(string user, string input)
+    [InlineData("boss", "used_memory_peak_human:[0-9.]+M.*total_net_input_bytes:[1-9]")]
+    [InlineData("app", "maxmemory_policy(?!.*total_net_input_bytes)")]
+    public async Task Info_has_the_fields_of_monitors_and_hides_the_same_totals_in_a_script(string user, string totals)
     {
         await using var client = await fixture.ConnectAsync(user);
-        var expected = $"run_id:[0-9a-f]{{40}}.*used_memory_peak_human:[0-9.]+M.*total_net_input_bytes:{input}.*role:master";
+        var expected = $"run_id:[0-9a-f]{{40}}.*{totals}.*role:master";
         Assert.Matches(expected, await client.ExecuteAsync("INFO"));
         Assert.Matches(expected, await client.EvalAsync("return redis.call('INFO')"));
     }

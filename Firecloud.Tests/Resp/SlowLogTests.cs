@@ -128,7 +128,7 @@ public sealed class SlowLogTests : IAsyncLifetime
         ]);
 
         Assert.Matches(
-            @"cmdstat_incr:calls=2,usec=\d+,usec_per_call=[\d.]+,rejected_calls=0,failed_calls=1",
+            @"cmdstat_incr:calls=2,usec=\d+,usec_per_call=[\d.]+,failed_calls=1",
             await other.ExecuteAsync("INFO", "commandstats")
         );
         Assert.DoesNotContain("cmdstat_", await other.ExecuteAsync("INFO"), StringComparison.Ordinal);

@@ -99,6 +99,20 @@ internal abstract class BlockingCommand(CommandCall call)
         }
     }
 
+    /// <summary>Runs a write once and discards its response, so that neither its success nor its failure ends the wait.</summary>
+    protected async Task RunWithoutResponseAsync(CommandSpec spec)
+    {
+        using (await call.Account.BeginStepAsync(call.GetStepCost()))
+        {
+            var write = Plan(spec);
+            write.Command = new PlannedCommand(write);
+            Client.Batch.Add(write);
+        }
+        await Client.Batch.RunAsync();
+        Client.Batch.Clear();
+        call.Account.Reservation.Release();
+    }
+
     private CommandCall Plan(CommandSpec spec)
     {
         var attempt = new CommandCall(Client, spec, call.Arguments);

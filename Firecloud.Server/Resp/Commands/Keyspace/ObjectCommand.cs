@@ -18,9 +18,9 @@ internal static class ObjectCommand
             Keys = new KeyPositions(2, 2, 1),
             Subcommands = ["ENCODING", "FREQ", "IDLETIME", "REFCOUNT"],
             Summary =
-                "Inspects a key. ENCODING returns the encoding that Redis would use for the value. IDLETIME always returns 0, because the time of access is not stored. Returns null if the key does not exist.",
+                "Inspects a key. ENCODING returns the encoding that Redis would use for the value. Returns null if the key does not exist.",
             Differences =
-                "Firecloud stores every value as plain bytes and derives the encoding from the current value and the default thresholds. Redis keeps reporting `raw` after APPEND or SETRANGE.",
+                "Firecloud stores every value as plain bytes and derives the encoding from the current value and the default thresholds. Redis keeps reporting `raw` after APPEND or SETRANGE. IDLETIME and FREQ return an error, because reads are not recorded.",
             Plan = Inspect,
         },
     ];
@@ -30,7 +30,8 @@ internal static class ObjectCommand
         Action<RespWriter, OperationResult>? writeResponse = call.Text(1).ToUpperInvariant() switch
         {
             "ENCODING" => (writer, result) => writer.Bulk(RedisEncodings.GetEncoding(result.Value!, result.ValueKind)),
-            "IDLETIME" => (writer, _) => writer.Integer(0),
+            "IDLETIME" => (writer, _) =>
+                writer.Error("ERR The idle time is not tracked, because Firecloud does not record the reads of a key."),
             "REFCOUNT" => (writer, _) => writer.Integer(1),
             "FREQ" => (writer, _) => writer.Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked."),
             _ => null,

@@ -15,6 +15,9 @@ namespace Firecloud.Server.Resp.Commands.Node;
 /// <summary>Implements the Redis INFO command.</summary>
 internal static class RespInfo
 {
+    // The number of keys outside database 0 that an INFO without the name of the keyspace section reads at most.
+    private const int MaxUnrequestedKeys = 1000;
+
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(1);
 
     private static readonly string[] Sections =
@@ -72,33 +75,35 @@ internal static class RespInfo
             text.Append("\r\n");
         text.Append(CultureInfo.InvariantCulture, $"# {char.ToUpperInvariant(section[0])}{section[1..]}\r\n");
         foreach (var (name, value) in fields)
-            text.Append(CultureInfo.InvariantCulture, $"{name}:{(hasPrefixes ? HideTotal(name, value) : value)}\r\n");
+        {
+            if (!hasPrefixes || !IsServerTotal(name))
+                text.Append(CultureInfo.InvariantCulture, $"{name}:{value}\r\n");
+        }
     }
 
-    // Hides server-wide totals that would reveal other users' activity. They become constants, because clients expect the fields.
-    private static object HideTotal(string name, object value) =>
-        name switch
-        {
-            "connected_clients" or "total_connections_received" => 1,
-            "used_memory_human" or "used_memory_peak_human" => "0.00M",
-            "mem_clients_normal"
-            or "used_memory"
-            or "used_memory_peak"
-            or "total_commands_processed"
-            or "instantaneous_ops_per_sec"
-            or "total_net_input_bytes"
-            or "total_net_output_bytes"
-            or "rejected_connections"
-            or "blocked_clients"
-            or "evicted_keys"
-            or "evicted_clients"
-            or "pubsub_channels"
-            or "script_calls"
-            or "script_runs"
-            or "protocol_errors"
-            or "requests_accepted" => 0,
-            _ => value,
-        };
+    // These totals would reveal the activity of other users.
+    private static bool IsServerTotal(string name) =>
+        name
+            is "connected_clients"
+                or "total_connections_received"
+                or "used_memory_human"
+                or "used_memory_peak_human"
+                or "mem_clients_normal"
+                or "used_memory"
+                or "used_memory_peak"
+                or "total_commands_processed"
+                or "instantaneous_ops_per_sec"
+                or "total_net_input_bytes"
+                or "total_net_output_bytes"
+                or "rejected_connections"
+                or "blocked_clients"
+                or "evicted_keys"
+                or "evicted_clients"
+                or "pubsub_channels"
+                or "script_calls"
+                or "script_runs"
+                or "protocol_errors"
+                or "requests_accepted";
 
     private static (string, object)[]? GetLocalFields(string section, CommandCall call, ServerContext server) =>
         section switch
@@ -159,40 +164,38 @@ internal static class RespInfo
             _ => GetLocalFields(section, call, call.Server) ?? await GetFirecloudFieldsAsync(call.Server),
         };
 
-    // Clients send INFO whenever they connect, so wait for the replicas only if the keyspace section was requested explicitly.
-    // During an outage, fall back to the local replica's counts, or to an empty section if the cluster has several cells.
+    // Clients send INFO whenever they connect, so wait for the replicas and read many keys only on request. The replicas count
+    // all databases together, so the section is empty if that total cannot be divided, for example during an outage.
     private static async Task<(string, object)[]> GetKeyspaceFieldsAsync(CommandCall call, UserRanges ranges)
     {
         var node = call.Server.Node;
-        var isNamed = call.Arguments.Any(argument => CommandCall.Is(argument, "keyspace"));
-        var hasCells = node.Configuration.Placement.HasOtherCells;
-        var keys = hasCells ? 0 : node.Counters.UserKeys;
-        var expiring = hasCells ? 0 : node.Counters.ExpiringUserKeys;
+        var isNamed = HasArgument("keyspace");
+        var isRequested = isNamed || HasArgument("all") || HasArgument("everything");
+        var readsAllKeys = isRequested && ranges.User.Level >= AccessLevel.Read;
+        var allKeys = ranges.WithMemberRights(); // A monitor may see the counts without the right to read keys.
+        if (node.LastingOutage is not null)
+            return [];
         try
         {
-            if (hasCells || isNamed)
-            {
-                var totals = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
-                keys = totals.Keys;
-                expiring = totals.Expiring;
-                if (isNamed && ranges.User.Level >= AccessLevel.Read)
-                    return FormatKeyspace(await DatabaseSizes.CountAsync(ranges, totals));
-            }
+            var totals = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
+            if (totals.Keys == 0 || !(readsAllKeys || await DatabaseSizes.IsCheapAsync(allKeys, MaxUnrequestedKeys)))
+                return [];
+            return FormatKeyspace(await DatabaseSizes.CountAsync(allKeys, totals));
         }
         catch (RangeRefusedException)
         {
-            // Keep the fallback counts that were set above.
+            return [];
         }
-        return FormatKeyspace([(keys, expiring)]);
+
+        bool HasArgument(string name) => call.Arguments.Any(argument => CommandCall.Is(argument, name));
     }
 
     private static (string, object)[] FormatKeyspace((long Keys, long Expiring)[] sizes) =>
-        [
-            .. sizes
-                .Index()
-                .Where(each => each.Item.Keys > 0)
-                .Select(each => ($"db{each.Index}", (object)$"keys={each.Item.Keys},expires={each.Item.Expiring},avg_ttl=0")),
-        ];
+        [.. sizes.Index().Where(each => each.Item.Keys > 0).Select(each => ($"db{each.Index}", (object)FormatSize(each.Item)))];
+
+    // The average time to live is known only if no key has one.
+    private static string FormatSize((long Keys, long Expiring) size) =>
+        $"keys={size.Keys},expires={size.Expiring}{(size.Expiring == 0 ? ",avg_ttl=0" : "")}";
 
     private static (string, object)[] GetServerFields(CommandCall call, ServerContext server)
     {
@@ -251,7 +254,7 @@ internal static class RespInfo
                 $"cmdstat_{command.Key}",
                 string.Create(
                     CultureInfo.InvariantCulture,
-                    $"calls={calls},usec={micros:0},usec_per_call={micros / Math.Max(1, calls):0.00},rejected_calls=0,failed_calls={failures}"
+                    $"calls={calls},usec={micros:0},usec_per_call={micros / Math.Max(1, calls):0.00},failed_calls={failures}"
                 )
             );
         }

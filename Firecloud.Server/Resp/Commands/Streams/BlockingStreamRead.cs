@@ -6,7 +6,7 @@ namespace Firecloud.Server.Resp.Commands.Streams;
 /// <summary>Runs XREAD or XREADGROUP with the BLOCK option, by repeating the read whenever a stream has changed.</summary>
 internal sealed class BlockingStreamRead(CommandCall call, StreamReadOptions options) : BlockingCommand(call)
 {
-    private readonly StreamRead _read = new(options);
+    private readonly StreamRead _read = new(options) { IsBlocking = true };
 
     public Task<ResponseWriter> RunAsync() =>
         RunAsync(options.Sources.Select(source => source.Key), ToTimeout(options.TimeoutMs!.Value), options.Group);
@@ -15,6 +15,8 @@ internal sealed class BlockingStreamRead(CommandCall call, StreamReadOptions opt
     {
         if (await TryReadAsync(queues, waiter, probesFirst: queues.ShouldQueue(waiter.Keys)) is { } response)
             return response;
+        if (_read.MustMarkSeen)
+            await RunWithoutResponseAsync(Call.Spec with { Plan = _read.PlanMarkSeen });
         // Resolve $ only once. Otherwise, each attempt would skip the entry that has caused it.
         foreach (var (index, position) in _read.Positions.Index())
             options.Sources[index] = new(options.Sources[index].Key, position);

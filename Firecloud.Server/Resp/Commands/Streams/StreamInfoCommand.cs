@@ -22,7 +22,7 @@ internal static class StreamInfoCommand
             "Describes a stream, its groups or the consumers of a group.",
             Plan,
             "The fields are those of Redis 7.0, but `entries-read` and `lag` are computed as in Redis 8. "
-                + "Only a delivery resets a consumer's idle time. `radix-tree-*` counts pages."
+                + $"A read or claim without a result resets a consumer's `idle` time once that has reached {ConsumerIdleTime.ResolutionMs} ms. `radix-tree-*` counts pages."
         ) with
         {
             Keys = new KeyPositions(2, 2, 1),

@@ -37,6 +37,12 @@ internal sealed class StreamRead(StreamReadOptions options)
     /// <summary>Gets the largest number of undelivered entries that the latest probe has found in one stream.</summary>
     public long UndeliveredCount { get; private set; }
 
+    /// <summary>Gets a value indicating whether the attempts belong to a command that blocks if they find no entry.</summary>
+    public bool IsBlocking { get; init; }
+
+    /// <summary>Gets a value indicating whether an attempt of a blocking command has found an outdated idle time.</summary>
+    public bool MustMarkSeen { get; private set; }
+
     public ResponseWriter Plan(CommandCall call) =>
         options.Error is { } error ? Responses.Fail(error)
         : options.Group is null ? PlanRead(call)
@@ -46,12 +52,23 @@ internal sealed class StreamRead(StreamReadOptions options)
     public ResponseWriter PlanProbe(CommandCall call)
     {
         var counts = new long[options.Sources.Length];
-        var getError = SubmitToGroups(call, CreateRead, (i, group) => counts[i] = group.Stream.CountAfter(group.State.LastId));
+        var getError = SubmitToGroups(call, CreateRead, (i, group) =>
+        {
+            counts[i] = group.Stream.CountAfter(group.State.LastId);
+            OnAttempt(call, group);
+        });
         return writer =>
         {
             UndeliveredCount = counts.Max();
             Respond(writer, getError(), []);
         };
+    }
+
+    /// <summary>Plans the write that resets the consumer's idle time. Its response is null or an error.</summary>
+    public ResponseWriter PlanMarkSeen(CommandCall call)
+    {
+        var getError = SubmitToGroups(call, CreateEdit, (_, group) => group.MarkSeen(options.Consumer, call.GetNowMs()));
+        return writer => Respond(writer, getError(), []);
     }
 
     private static CommandSpec Define(
@@ -120,7 +137,8 @@ internal sealed class StreamRead(StreamReadOptions options)
         }
         return writer => Respond(writer, getError(), results);
 
-        void Deliver(int index, ConsumerGroup group) =>
+        void Deliver(int index, ConsumerGroup group)
+        {
             results[index] = options.Sources[index].After is { } after
                 ? group.DeliverPending(options.Consumer, after, options.Count, call.GetNowMs(), options.MaxBytesPerStream)
                 : NullIfEmpty(
@@ -132,6 +150,18 @@ internal sealed class StreamRead(StreamReadOptions options)
                         options.MaxBytesPerStream
                     )
                 );
+            OnAttempt(call, group);
+        }
+    }
+
+    // Even an attempt without a delivery resets the idle time. A write would end a blocking command, which therefore
+    // makes that write separately.
+    private void OnAttempt(CommandCall call, ConsumerGroup group)
+    {
+        if (IsBlocking)
+            MustMarkSeen |= group.IsSeenTimeOutdated(options.Consumer, call.GetNowMs());
+        else
+            group.MarkSeen(options.Consumer, call.GetNowMs());
     }
 
     // Submits an operation on the group in each stream. The returned function provides their first error.
