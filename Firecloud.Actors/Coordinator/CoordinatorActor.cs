@@ -292,7 +292,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         if (message is RequestBatch)
             _telemetry.CountForwardedBatch();
         foreach (var member in members)
-            _node.EncodeToSend(message).SendTo(_node.Peers[member].Coordinator, Self);
+        {
+            var coordinator = _node.Peers[member].Coordinator;
+            _node.EncodeToSend(message, FrameRef.GetMaxVersion(coordinator)).SendTo(coordinator, Self);
+        }
     }
 
     // Step 3: the owner receives requests from another member or from a .NET client.

@@ -95,8 +95,9 @@ internal sealed class OtherCells
         Links.Flush(nowMs);
         foreach (var (member, message) in Links.Outbox)
         {
-            var bytes = _codec.EncodeToSpan(message, clusterId: 0, out var minVersion);
-            new OutgoingFrame(bytes, minVersion).SendTo(_nodes.Get(member.Host, member.Port), _self);
+            var receiver = _nodes.Get(member.Host, member.Port);
+            var bytes = _codec.EncodeToSpan(message, clusterId: 0, out var minVersion, FrameRef.GetMaxVersion(receiver));
+            new OutgoingFrame(bytes, minVersion).SendTo(receiver, _self);
         }
         Links.Outbox.Clear();
         while (Links.Unresponsive.TryDequeue(out var member))

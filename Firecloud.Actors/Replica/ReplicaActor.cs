@@ -158,6 +158,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         switch (message)
         {
             case ReplicaRequest local:
+                _replica.SetTime(_node.ClusterTime.EarliestMs);
                 _replica.OnRequest(local);
                 RecordUse(local);
                 break;
@@ -356,7 +357,10 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             ReplicaReceiver.Reconfigurator => peer.Master,
             _ => peer.Replica,
         };
-        return (recipient, outgoing.Member == _node.Self ? outgoing.Message : _node.Encode(outgoing.Message));
+        if (outgoing.Member == _node.Self)
+            return (recipient, outgoing.Message);
+        var maxVersion = outgoing.Message is ChangesResponse ? FrameRef.GetMaxVersion(recipient) : byte.MaxValue;
+        return (recipient, _node.EncodeForVersion(outgoing.Message, maxVersion));
     }
 
     private (IActorRef Recipient, object Message) RouteNotification(object notification)

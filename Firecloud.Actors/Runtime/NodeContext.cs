@@ -395,18 +395,21 @@ internal sealed class NodeContext
 
     public Frame Encode(object message) => Encode(message, ClusterId);
 
+    /// <summary>Encodes a message without the optional fields that are newer than the given protocol version.</summary>
+    public Frame EncodeForVersion(object message, byte maxVersion) => Encode(message, ClusterId, maxVersion);
+
     /// <summary>
     /// Encodes a message without copying the bytes. The frame must be sent before this thread encodes another message.
     /// </summary>
-    public OutgoingFrame EncodeToSend(object message)
+    public OutgoingFrame EncodeToSend(object message, byte maxVersion = byte.MaxValue)
     {
-        var bytes = _codec.EncodeToSpan(message, ClusterId, out var minVersion);
+        var bytes = _codec.EncodeToSpan(message, ClusterId, out var minVersion, maxVersion);
         return new OutgoingFrame(bytes, minVersion, MayBeOvertaken(message));
     }
 
-    private Frame Encode(object message, ulong clusterId)
+    private Frame Encode(object message, ulong clusterId, byte maxVersion = byte.MaxValue)
     {
-        var bytes = _codec.EncodeToSpan(message, clusterId, out var minVersion);
+        var bytes = _codec.EncodeToSpan(message, clusterId, out var minVersion, maxVersion);
         return new Frame(bytes.ToArray()) { MinVersion = minVersion, MayBeOvertaken = MayBeOvertaken(message) };
     }
 

@@ -34,7 +34,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 
     /// <summary>
     /// Gets the time at which the value expires, or null if the value never expires. The time refers to the clock of the node
-    /// that owns the key. For a sliding expiration, this time is a lower bound.
+    /// that owns the key. A write or a renewal moves the time of a sliding expiration.
     /// </summary>
     public DateTimeOffset? ExpiresAt { get; init; }
 

@@ -68,8 +68,8 @@ public readonly record struct Expiry
 
     /// <summary>
     /// Creates a sliding expiration. The value expires when the duration has passed since the key was last written or was
-    /// last read with <see cref="IFirecloudClient.GetAndRenewAsync"/>. Node failures can delay the expiration, but never make the
-    /// value expire early.
+    /// last read with <see cref="IFirecloudClient.GetAndRenewAsync"/>. Restarts, failovers and restores do not extend the
+    /// duration.
     /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The duration is zero, negative or longer than 366 days.</exception>
     /// <inheritdoc cref="After" path="/param"/>

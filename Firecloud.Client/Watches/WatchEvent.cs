@@ -42,6 +42,9 @@ public readonly record struct WatchEvent(WatchEventKind Kind, StoreKey Key, Entr
     /// <summary>Gets a value indicating whether a Deleted event was caused by an expiration.</summary>
     internal bool HasExpired { get; init; }
 
+    /// <summary>Gets the number of expirations of the key that preceded this event, and that no other event reports.</summary>
+    internal int SkippedExpirations { get; init; }
+
     /// <summary>Gets a value indicating whether a Deleted event was caused by an eviction.</summary>
     internal bool IsEvicted { get; init; }
 

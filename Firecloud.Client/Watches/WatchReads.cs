@@ -28,7 +28,11 @@ internal static class WatchReads
             HasExpired = state.HasExpired,
             Number = state.IsEvicted ? DedupEntry.Evicted : 0,
         };
-        return CreateEvent(state.Key, result) with { Kind = state.Exists ? WatchEventKind.Set : WatchEventKind.Deleted };
+        return CreateEvent(state.Key, result) with
+        {
+            Kind = state.Exists ? WatchEventKind.Set : WatchEventKind.Deleted,
+            SkippedExpirations = state.SkippedExpirations,
+        };
     }
 
     public static WatchEvent CreateEvent(Key key, in OperationResult result) =>

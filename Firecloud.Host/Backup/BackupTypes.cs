@@ -12,8 +12,8 @@ namespace Firecloud.Host.Backup;
 internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Version, long ExpiresAt)
 {
     /// <summary>
-    /// Gets the duration of the sliding expiration or lease, in milliseconds. The value is 0 if the key expires at a fixed
-    /// time or never expires.
+    /// Gets the duration of the sliding expiration, in milliseconds. The value is 0 if the key expires at a fixed time or never
+    /// expires.
     /// </summary>
     public long LeaseMs { get; init; }
 
@@ -63,8 +63,14 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
             ValueKind = stored.ValueKind,
         };
 
-    /// <summary>Returns a Put operation that recreates the record.</summary>
-    internal Operation ToPut() => Operation.Put(Value).WithExpiryOf(ExpiresAt, LeaseMs) with { ValueKind = ValueKind };
+    /// <summary>Returns a Put operation that recreates the record. A sliding expiration keeps its time if it has one.</summary>
+    internal Operation ToPut()
+    {
+        var put = Operation.Put(Value) with { ValueKind = ValueKind };
+        return LeaseMs > 0 && ExpiresAt > 0
+            ? put.WithSlidingExpiryUntil(ExpiresAt, LeaseMs)
+            : put.WithExpiryOf(ExpiresAt, LeaseMs);
+    }
 
     /// <summary>Returns a copy of the record with a prefix prepended to its key name. The database is unchanged.</summary>
     internal BackupRecord PrependToName(byte[] prefix) =>

@@ -19,7 +19,6 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
     private const int MaxTimeoutMs = SnapshotServer.MaxPauseMs / 2;
     private const int RenewalIntervalMs = SnapshotServer.LifetimeMs / 6;
     private static readonly TimeSpan TakeTimeout = TimeSpan.FromSeconds(30);
-    private static readonly TimeSpan GetTimeout = TimeSpan.FromSeconds(5);
 
     private ulong _clusterId;
     private string _receiver = ActorNames.Replica;
@@ -82,37 +81,21 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
                 sinceRenewal.Restart();
             }
             // Fetch the next slice of records from the replicas while saving the current slice.
-            await Task.WhenAll(SendAsync(round, stop), SaveSliceAsync()).ConfigureAwait(false);
+            await Task.WhenAll(SendAsync(round, stop), Task.Run(SaveSlice, CancellationToken.None)).ConfigureAwait(false);
         }
-        await SaveSliceAsync().ConfigureAwait(false);
+        SaveSlice();
         return snapshot.Failure;
 
-        // Omits keys whose lease has expired, because a restore would restart the lease. The stored expiration time is not
-        // conclusive, because a change of shard owner can extend a lease. Each key that looks expired is therefore checked with a
-        // get.
-        async Task SaveSliceAsync()
+        void SaveSlice()
         {
-            var overdue = slice.Where(each => each.Record.LeaseMs != 0 && IsOverdue(each.Record)).Select(each => each.Key);
-            var leased = await FindExistingAsync([.. overdue]).ConfigureAwait(false);
             foreach (var (key, record) in slice)
             {
                 Fraction = ++count / total;
-                if (!IsOverdue(record) || leased.Contains(key))
+                if (!Rules.Protocol.Expiration.IsExpired(record, snapshot.WallMs))
                     add(BackupRecord.From(key, record));
             }
             slice.Clear();
         }
-
-        bool IsOverdue(Record record) => Rules.Protocol.Expiration.IsExpired(record, snapshot.WallMs);
-    }
-
-    // If a get fails, the key is assumed to exist, because a lease may end late but must never end early.
-    private async Task<HashSet<Key>> FindExistingAsync(Key[] keys)
-    {
-        var gets = keys.Select(key => client.RunAsync(StoreKey.FromStored(key.Bytes), Operation.Get, GetTimeout, stop));
-        var results = await Task.WhenAll(gets).ConfigureAwait(false);
-        stop.ThrowIfCancellationRequested();
-        return [.. keys.Where((_, i) => results[i] is not { Kind: ResultKind.Done, Value: null })];
     }
 
     private async Task SendAsync(SnapshotRound round, CancellationToken cancellationToken)

@@ -43,7 +43,11 @@ internal sealed record ChangesResponse(
 /// <summary>A change log entry for a write that one member has stored. The write has not necessarily been chosen.</summary>
 /// <param name="Key">The key that was written.</param>
 /// <param name="Version">The record's version.</param>
-internal readonly record struct Change(Key Key, RecordVersion Version);
+internal readonly record struct Change(Key Key, RecordVersion Version)
+{
+    /// <summary>Gets a value indicating whether the record has replaced a value that had expired.</summary>
+    public bool ReplacesExpiredValue { get; init; }
+}
 
 /// <summary>
 /// A long-poll request for changes to the keys with a prefix. The node responds when a key has changed, or after two seconds. The
@@ -122,6 +126,9 @@ internal readonly record struct WatchedState(Key Key, RecordVersion Version, boo
 
     /// <summary>Gets a value indicating whether the key has no value because its value expired.</summary>
     public bool HasExpired { get; init; }
+
+    /// <summary>Gets the number of expirations of the key that preceded this state, and that no other state reports.</summary>
+    public int SkippedExpirations { get; init; }
 
     /// <summary>Gets a value indicating whether the value was evicted. It is always false for remote watchers.</summary>
     public bool IsEvicted { get; init; }

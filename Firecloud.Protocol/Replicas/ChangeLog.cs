@@ -45,6 +45,9 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     private const long LongPollTimeoutMs = 1500;
     private const long FullRetentionAfterPollMs = 60_000;
 
+    // How long after a takeover or a repair the replica may still lack the writes of earlier owners.
+    private const long CatchUpMs = 5000;
+
     private readonly RingBuffer<Change> _changes = new();
     private readonly ChangesRequest?[] _pendingRequests = new ChangesRequest?[Votes.MaxMembers];
     private readonly long[] _requestReceivedMs = new long[Votes.MaxMembers];
@@ -53,6 +56,8 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     private long _startedMs = -1;
     private long _nowMs;
     private long _lastPolledMs = -FullRetentionAfterPollMs;
+    private Ballot _highestBallot;
+    private long _soleWriterSinceMs;
 
     private ulong LogId
     {
@@ -67,12 +72,16 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     /// <summary>Gets a value indicating whether a pending poll request is ready for a response.</summary>
     public bool HasDueResponses { get; private set; }
 
+    /// <summary>Gets or sets the cluster time, in Unix milliseconds.</summary>
+    public long WallMs { get; set; }
+
     /// <summary>Logs a record that the replica has accepted or has copied from another member, if it may be a change.</summary>
     /// <param name="key">The key.</param>
     /// <param name="record">The stored record.</param>
     /// <param name="before">The metadata of the record that was replaced.</param>
     public void Add(Key key, Record record, RecordMetadata before = default)
     {
+        TrackOwnership(record.Version.Ballot);
         if (PageKeys.Contains(key.Span) || LogSlots.Contains(key))
             return; // The change that such a record belongs to also writes a user's key.
         // Skip the records that a shard move has merely copied, with two exceptions. A copied transaction lock is logged, because
@@ -90,7 +99,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
         var isUnchanged = isCopyFromOtherCell || KeepsState(record, before);
         if (isUnchanged && !isLockFromOtherCell)
             return;
-        _changes.Add(new Change(key, record.Version));
+        _changes.Add(new Change(key, record.Version) { ReplacesExpiredValue = ReplacesExpiredValue(record, before) });
         var max = _nowMs - _lastPolledMs < FullRetentionAfterPollMs ? limits.MaxEntries : limits.LookBack;
         while (_changes.Count > max)
             _changes.RemoveFirst();
@@ -141,6 +150,28 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
             _pendingCount--;
             outbox.Add(ReplicaReceiver.Watcher, member, CreateResponse(request, epoch));
         }
+    }
+
+    private void TrackOwnership(Ballot ballot)
+    {
+        if (ballot.Node != self || ballot > _highestBallot)
+            _soleWriterSinceMs = _nowMs;
+        if (ballot > _highestBallot)
+            _highestBallot = ballot;
+    }
+
+    // An owner writes a tombstone for an expired value, unless a blind write replaces that value unseen. The owner's replica then
+    // decides, because it has the same clock and stores the write without a delay. Its previous record must be the latest one,
+    // because a renewal that it has missed would have prevented the expiration.
+    private bool ReplacesExpiredValue(Record record, in RecordMetadata before)
+    {
+        if (!before.HasExpiry || before.IsLocked || record.Modified != record.Version)
+            return false;
+        if (record.IsExpiryTombstone)
+            return true;
+        var isOwnBlindWrite = record.Version.Ballot.Node == self && record.DedupWatermark == record.Version.Predecessor;
+        var wasLatest = before.Version.Ballot == record.Version.Ballot || _nowMs - _soleWriterSinceMs >= CatchUpMs;
+        return isOwnBlindWrite && wasLatest && before.Expires <= WallMs;
     }
 
     // Returns true if a record leaves the key's value unchanged at this replica, for example by only locking or unlocking the

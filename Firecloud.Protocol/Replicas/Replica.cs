@@ -475,6 +475,9 @@ internal sealed class Replica
         CollectOutput();
     }
 
+    /// <summary>Sets the cluster time in Unix milliseconds, by which the change log recognizes expired values.</summary>
+    public void SetTime(long wallMs) => _changeLog.WallMs = wallMs;
+
     /// <summary>Continues the running recovery without the unresponsive members. See <see cref="Recovery.Force"/>.</summary>
     public void ForceRecovery()
     {

@@ -27,12 +27,19 @@ internal class ExpirationRules
         record.EffectiveExpiresAt != 0 && record.EffectiveExpiresAt <= wallMs;
 
     /// <summary>
+    /// Returns true if a record's duration is a lease, which only locks and other reserved keys have. Any other duration is a
+    /// sliding expiration, which ends at its stored time, so that no change of the owner extends it. Mutation tests cover this
+    /// rule with the mutant RestartSlidingExpiration.
+    /// </summary>
+    public virtual bool IsLease(Key key, Record record) => record.LeaseMs > 0 && ReservedKeys.Contains(key);
+
+    /// <summary>
     /// Returns the time against which an owner checks a value's expiration. For a lease, the time is derived from the monotonic
     /// clock, so that a wall-clock jump cannot end the lease early. Mutation tests cover this rule with the mutant
     /// ExpireLeaseByWallClock.
     /// </summary>
-    public virtual long GetExpiryClockMs(Record record, long wallMs, long knownForMs) =>
-        record.LeaseMs == 0 ? wallMs : record.ExpiresAt - record.LeaseMs + knownForMs;
+    public virtual long GetExpiryClockMs(Key key, Record record, long wallMs, long knownForMs) =>
+        IsLease(key, record) ? record.ExpiresAt - record.LeaseMs + knownForMs : wallMs;
 
     /// <summary>
     /// Returns true if the owner agrees with a replica's report that a value has expired. The owner checks the value against its

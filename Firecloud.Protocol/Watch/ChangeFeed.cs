@@ -34,6 +34,9 @@ internal sealed class PendingKey(Key key)
 
     public bool IsSettled { get; set; }
 
+    /// <summary>Gets or sets the versions that have replaced an expired value and are not reported yet, or null.</summary>
+    public HashSet<RecordVersion>? Expirations { get; set; }
+
     /// <summary>
     /// Gets or sets the number of reads that failed or returned a version older than <see cref="NewestVersion"/>.
     /// </summary>

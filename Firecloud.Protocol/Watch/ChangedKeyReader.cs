@@ -57,7 +57,10 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     public PendingKey? OnLogEntry(in Change change, long receivedMs)
     {
         // Skip only versions up to the last reported committed one. A write that this reader gave up on can still commit.
-        if (_published.TryGetValue(change.Key, out var published) && published.Chosen >= change.Version)
+        // An expiration is never skipped, because a read may have returned the next value before the entry arrived.
+        var published = _published.GetValueOrDefault(change.Key);
+        var isNewExpiration = change.ReplacesExpiredValue && change.Version > published.LastExpiration;
+        if (!published.Chosen.IsNone && published.Chosen >= change.Version && !isNewExpiration)
             return null;
         if (!_pending.TryGetValue(change.Key, out var pending))
         {
@@ -70,6 +73,8 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
             pending.HasNewerVersion = pending.IsReadPending;
             pending.RetryCount = 0;
         }
+        if (isNewExpiration)
+            (pending.Expirations ??= []).Add(change.Version);
         pending.LastEntryMs = Math.Max(pending.LastEntryMs, receivedMs);
         if (!pending.IsReadPending)
             QueueRead(pending);
@@ -106,7 +111,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
             // another member logs it, and that entry triggers a new read.
             var isAbandoned = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
             var isSettled = isAbandoned || rules.IsSettled(result.Chosen, pending.NewestVersion);
-            state = RecordState(key, result, isAbandoned);
+            state = RecordState(pending, result, isAbandoned);
             if (isSettled)
             {
                 pending.IsSettled = true;
@@ -193,14 +198,17 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     }
 
     // Returns the key state to publish to watchers and remembers it. Returns null if they already have this state or a newer one.
-    private WatchedState? RecordState(Key key, in OperationResult result, bool isAbandoned)
+    private WatchedState? RecordState(PendingKey pending, in OperationResult result, bool isAbandoned)
     {
+        var key = pending.Key;
         var exists = result.Value is not null;
         var version = exists ? result.Version : result.Chosen;
         var isKnown = _published.TryGetValue(key, out var published);
-        if (isKnown && published.Exists == exists && published.Version == version && !isAbandoned)
-            return null;
         if (!version.IsNone && version < published.Version)
+            return null;
+        var expirations = TakeExpirations(pending, isAbandoned ? pending.NewestVersion : version, out var lastExpiration);
+        var isRepeated = isKnown && published.Exists == exists && published.Version == version && !isAbandoned;
+        if (isRepeated && expirations == 0)
             return null;
         if (!isKnown)
         {
@@ -211,14 +219,35 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
                 _publishedOrder.RemoveFirst();
             }
         }
-        _published[key] = published with { Version = version, Exists = exists };
+        _published[key] = published with
+        {
+            Version = version,
+            Exists = exists,
+            LastExpiration = result.HasExpired ? version : RecordVersion.Max(published.LastExpiration, lastExpiration),
+        };
         var value = result.Value?.Length <= WatchedState.MaxInlineValueBytes ? result.Value : null;
         return new WatchedState(key, version, exists, value, result.ExpiresAt)
         {
             ValueKind = result.ValueKind,
             HasExpired = result.HasExpired,
             IsEvicted = result.Number == DedupEntry.Evicted,
+            // The tombstone of an expired value reports the last expiration itself.
+            SkippedExpirations = result.HasExpired ? Math.Max(0, expirations - 1) : expirations,
         };
+    }
+
+    // Removes the logged expirations up to the version of a state, and returns their number. A later one may never be chosen.
+    private static int TakeExpirations(PendingKey pending, RecordVersion upTo, out RecordVersion last)
+    {
+        last = RecordVersion.None;
+        if (pending.Expirations is not { } expirations)
+            return 0;
+        foreach (var version in expirations)
+        {
+            if (version <= upTo)
+                last = RecordVersion.Max(last, version);
+        }
+        return expirations.RemoveWhere(version => version <= upTo);
     }
 
     /// <summary>The state of a key that was last published to watchers.</summary>
@@ -229,10 +258,12 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// </param>
     /// <param name="Version">The version of the value, or of the write that deleted the value.</param>
     /// <param name="Exists">True if the key had a value.</param>
+    /// <param name="LastExpiration">The version up to which the expirations of the key have been reported.</param>
     private readonly record struct PublishedState(
         RecordVersion Chosen,
         RecordVersion Abandoned,
         RecordVersion Version,
-        bool Exists
+        bool Exists,
+        RecordVersion LastExpiration
     );
 }

@@ -5,8 +5,9 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Watch;
 
 /// <summary>
-/// Buffers the recent changes of the keys that share a prefix, in order. Only the newest state of each key is kept, so a slow
-/// watcher skips intermediate states. A watcher that falls behind the buffer must restart from its resume token.
+/// Buffers the recent changes of the keys that share a prefix, in order. Only the newest state of each key and the states that
+/// report expirations are kept, so a slow watcher skips other intermediate states. A watcher that falls behind the buffer must
+/// restart from its resume token.
 /// </summary>
 /// <param name="prefix">The prefix of the keys that the channel covers.</param>
 /// <param name="id">A random non-zero channel ID.</param>
@@ -22,7 +23,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
 
     // An entry is null if a newer state of the same key has replaced it.
     private readonly RingBuffer<WatchedState?> _states = new();
-    private readonly Dictionary<Key, long> _positionByKey = [];
+    private readonly Dictionary<Key, long> _positionByKey = []; // Only for the states that a newer one may replace.
     public byte[] Prefix => prefix;
 
     /// <summary>
@@ -113,17 +114,18 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
         ExcludedMembers = MemberSet.Empty;
     }
 
-    /// <summary>Publishes the new state of a key, replacing any earlier buffered state of that key.</summary>
+    /// <summary>Publishes the new state of a key, replacing an earlier state that reports no expiration.</summary>
     /// <param name="state">The key's newest state.</param>
     /// <param name="maxBytes">The channel's size limit in bytes. The oldest states are discarded to stay within it.</param>
     public void Publish(in WatchedState state, long maxBytes)
     {
-        if (_positionByKey.TryGetValue(state.Key, out var oldPosition))
+        if (_positionByKey.Remove(state.Key, out var oldPosition))
         {
             Bytes -= _states[oldPosition]!.Value.SizeInBytes;
             _states.Clear(oldPosition);
         }
-        _positionByKey[state.Key] = _states.Next;
+        if (!ReportsExpiration(state))
+            _positionByKey[state.Key] = _states.Next;
         _states.Add(state);
         Bytes += state.SizeInBytes;
         Trim(maxBytes);
@@ -137,7 +139,8 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
             if (_states[_states.First] is { } oldest)
             {
                 Bytes -= oldest.SizeInBytes;
-                _positionByKey.Remove(oldest.Key);
+                if (!ReportsExpiration(oldest))
+                    _positionByKey.Remove(oldest.Key);
             }
             _states.RemoveFirst();
         }
@@ -180,6 +183,8 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
             Fingerprint = Fingerprint,
         };
     }
+
+    private static bool ReportsExpiration(in WatchedState state) => state.HasExpired || state.SkippedExpirations > 0;
 
     private bool PassesFilter(ReadOnlySpan<byte> name)
     {

@@ -57,9 +57,11 @@ internal sealed class WatchReader(WatchRequest initialRequest)
         {
             var wasRead = _recentReads.TryGetValue(state.Key, out var read);
             var isComparable = wasRead && !state.Version.IsNone && !read.Version.IsNone;
-            if (isComparable && state.Version <= read.Version)
+            var isOutdated = isComparable && state.Version <= read.Version;
+            // The expirations of an outdated state are reported with the key's current state.
+            if (isOutdated && state.SkippedExpirations == 0)
                 continue;
-            var mayBeStale = !isComparable && (wasRead || nowMs - _listedMs <= RaceWindowMs);
+            var mayBeStale = isOutdated || (!isComparable && (wasRead || nowMs - _listedMs <= RaceWindowMs));
             if (mayBeStale || (state.Exists && state.Value is null && needsValue?.Invoke(state.Key) != false))
                 keysToRead.Add(state.Key);
             else

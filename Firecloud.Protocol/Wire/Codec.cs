@@ -62,8 +62,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     /// <param name="message">The message to encode.</param>
     /// <param name="clusterId">The sender's cluster ID, or 0.</param>
     /// <param name="minVersion">The first protocol version that can decode the frame, or 0 if all supported versions can.</param>
+    /// <param name="maxVersion">The receiver's protocol version. The optional fields of later versions are omitted.</param>
     /// <inheritdoc cref="Encode" path="/exception"/>
-    public ReadOnlySpan<byte> EncodeToSpan(object message, ulong clusterId, out byte minVersion)
+    public ReadOnlySpan<byte> EncodeToSpan(object message, ulong clusterId, out byte minVersion, byte maxVersion = byte.MaxValue)
     {
         var writer = _cachedWriter;
         _cachedWriter = null; // A nested call to the encoder must not use the same writer.
@@ -71,6 +72,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             writer = new ByteWriter(memberCount, shardCount);
         writer.Reset();
         writer.AllowsForeignBallots = AllowsForeignBallots;
+        writer.MaxVersion = maxVersion;
         Write(writer, message, clusterId);
         minVersion = writer.MinVersion;
         if (writer.Capacity <= MaxCachedWriterBytes)

@@ -33,6 +33,9 @@ internal static class GatewayCodec
     private const byte FreesSpace = 64; // Only in a put, an update, a compare-and-set of a version or a commit.
     private const byte IsForLostCell = 128;
 
+    // The first protocol version in which a sliding expiration can have an absolute time.
+    private const byte ResumedExpiryVersion = 12;
+
     // The flags that mark the optional fields of a request. They are stored in the same byte as the RequestMode flags.
     private const byte HasPrincipalTag = 64;
     private const byte HasTrace = 128;
@@ -199,6 +202,9 @@ internal static class GatewayCodec
 
     private static void Write(ByteWriter writer, Operation operation)
     {
+        // An older node can only restart a sliding expiration.
+        if (operation.ResumesSlidingExpiry && !writer.TryRequireVersion(ResumedExpiryVersion))
+            operation = operation.WithExpiryOf(operation.ExpiresAt, operation.LeaseMs);
         ValueKindBits.WriteWithFlags(writer, operation.ValueKind, (int)operation.Kind);
         writer.WriteByte(
             (byte)(
@@ -221,6 +227,7 @@ internal static class GatewayCodec
         {
             case OperationKind.Put:
                 writer.WriteSigned(operation.ExpiresAt);
+                WriteResumedDuration(writer, operation);
                 if (operation.IsRestore)
                     writer.WriteVersionOfAnyMember(operation.ExpectedVersion);
                 break;
@@ -263,7 +270,17 @@ internal static class GatewayCodec
         if (update.Expiry == ExpiryRule.At)
             writer.WriteSigned(operation.ExpiresAt);
         writer.WriteByte((byte)update.ExpiryIf);
+        WriteResumedDuration(writer, operation);
     }
+
+    private static void WriteResumedDuration(ByteWriter writer, Operation operation)
+    {
+        if (operation.ResumesSlidingExpiry)
+            writer.WriteSigned(operation.LeaseMs);
+    }
+
+    private static Operation ReadResumedDuration(ref ByteReader reader, Operation operation) =>
+        operation.ResumesSlidingExpiry ? operation.WithSlidingExpiryUntil(operation.ExpiresAt, reader.ReadSigned()) : operation;
 
     private static Operation ReadUpdate(ref ByteReader reader, byte flags, byte[]? value, out string? validationError)
     {
@@ -300,6 +317,7 @@ internal static class GatewayCodec
             IsLease = (flags & IsLease) != 0,
             FreesSpace = (flags & FreesSpace) != 0,
         };
+        operation = ReadResumedDuration(ref reader, operation);
         validationError = update.Validate(operation) ?? operation.ExpiryValidationError;
         return operation;
     }
@@ -379,6 +397,7 @@ internal static class GatewayCodec
                 : RecordVersion.None,
             Delta = kind == OperationKind.Increment ? reader.ReadSigned() : 0,
         };
+        operation = ReadResumedDuration(ref reader, operation);
         validationError =
             kind == OperationKind.Put && value is null ? "A put operation requires a value." : operation.ExpiryValidationError;
         return operation;

@@ -15,11 +15,15 @@ internal static class WatchCodec
     private const byte IsNewChannel = 2;
     private const byte HasMissed = 4;
     private const byte HasFingerprint = 8;
+    private const byte HasExpirations = 16; // A flag of the responses to watchers and to polls of a change log.
     private const byte HasValue = 1;
     private const byte HasExpiry = 2;
     private const byte Exists = 4;
     private const byte HasExpired = 8;
     private const byte IsEvicted = 16;
+
+    // The first protocol version with the flag HasExpirations.
+    private const byte ExpirationsVersion = 12;
 
     public static void Write(ByteWriter writer, ChangesRequest request)
     {
@@ -49,12 +53,16 @@ internal static class WatchCodec
         writer.WriteFixed64(response.LogId);
         writer.WriteVarint((ulong)response.AgeMs);
         writer.WriteVarint((ulong)response.After);
-        writer.WriteByte(response.IsCaughtUp ? IsCaughtUp : (byte)0);
+        var hasExpirations =
+            response.Changes.Any(change => change.ReplacesExpiredValue) && writer.TryRequireVersion(ExpirationsVersion);
+        writer.WriteByte((byte)((response.IsCaughtUp ? IsCaughtUp : 0) | (hasExpirations ? HasExpirations : 0)));
         writer.WriteInt32(response.Changes.Count);
         foreach (var change in response.Changes)
         {
             writer.WriteKey(change.Key);
             writer.WriteVersion(change.Version);
+            if (hasExpirations)
+                writer.WriteByte(change.ReplacesExpiredValue ? (byte)1 : (byte)0);
         }
     }
 
@@ -66,11 +74,16 @@ internal static class WatchCodec
         var logId = reader.ReadFixed64();
         var ageMs = ReadNonNegativeInt64(ref reader);
         var after = ReadNonNegativeInt64(ref reader);
-        var isCaughtUp = reader.ReadFlags(IsCaughtUp) != 0;
+        var flags = reader.ReadFlags(IsCaughtUp | HasExpirations);
         var changes = new Change[reader.ReadCount(3)];
         for (var i = 0; i < changes.Length; i++)
-            changes[i] = new Change(reader.ReadKey(), reader.ReadVersion());
-        return new ChangesResponse(from, epoch, nonce, logId, ageMs, after, changes, isCaughtUp);
+        {
+            changes[i] = new Change(reader.ReadKey(), reader.ReadVersion())
+            {
+                ReplacesExpiredValue = (flags & HasExpirations) != 0 && reader.ReadFlags(1) != 0,
+            };
+        }
+        return new ChangesResponse(from, epoch, nonce, logId, ageMs, after, changes, (flags & IsCaughtUp) != 0);
     }
 
     public static void Write(ByteWriter writer, WatchRequest request)
@@ -109,6 +122,8 @@ internal static class WatchCodec
 
     public static void Write(ByteWriter writer, WatchResponse response)
     {
+        var hasExpirations =
+            response.States.Any(state => state.SkippedExpirations > 0) && writer.TryRequireVersion(ExpirationsVersion);
         writer.WriteFixed64(response.Channel);
         writer.WriteVarint((ulong)response.UpTo);
         writer.WriteByte(
@@ -117,6 +132,7 @@ internal static class WatchCodec
                 | (response.IsNewChannel ? IsNewChannel : 0)
                 | (response.Missed is null ? 0 : HasMissed)
                 | (response.Fingerprint == 0 ? 0 : HasFingerprint)
+                | (hasExpirations ? HasExpirations : 0)
             )
         );
         if (response.Fingerprint != 0)
@@ -131,14 +147,18 @@ internal static class WatchCodec
         }
         writer.WriteInt32(response.States.Count);
         foreach (var state in response.States)
+        {
             Write(writer, state);
+            if (hasExpirations)
+                writer.WriteInt32(state.SkippedExpirations);
+        }
     }
 
     public static WatchResponse ReadWatchResponse(ref ByteReader reader)
     {
         var channel = reader.ReadFixed64();
         var upTo = ReadNonNegativeInt64(ref reader);
-        var flags = reader.ReadFlags(HasToken | IsNewChannel | HasMissed | HasFingerprint);
+        var flags = reader.ReadFlags(HasToken | IsNewChannel | HasMissed | HasFingerprint | HasExpirations);
         var fingerprint = (flags & HasFingerprint) != 0 ? reader.ReadFixed64() : 0;
         if ((flags & HasFingerprint) != 0 && fingerprint == 0)
             throw new MalformedBytesException("A watch response contains the fingerprint 0, which must be omitted.");
@@ -148,7 +168,11 @@ internal static class WatchCodec
             missed[i] = reader.ReadKey();
         var states = new WatchedState[reader.ReadCount(4)];
         for (var i = 0; i < states.Length; i++)
+        {
             states[i] = ReadState(ref reader);
+            if ((flags & HasExpirations) != 0)
+                states[i] = states[i] with { SkippedExpirations = reader.ReadInt32() };
+        }
         return new WatchResponse(channel, upTo, token, (flags & IsNewChannel) != 0, missed, states) { Fingerprint = fingerprint };
     }
 

@@ -105,9 +105,7 @@ public sealed class RecordRoundTripTests : IDisposable
                 Apply((asJson ? RoundTripThroughJson(saved) : RoundTripThroughFile(saved)).ToPut(), RestoredAtMs)
             );
 
-            // A restore restarts the lease of a record. To get the expected record, repeat the original write with the clock set
-            // to the time of the restore.
-            var expected = GetStoredRecord(Apply(write, RestoredAtMs));
+            var expected = GetStoredRecord(source);
             Assert.Equal(Attributes.Select(a => Describe(a, expected)), Attributes.Select(a => Describe(a, restored)));
             foreach (var attribute in Attributes.Where(a => Describe(a, expected) != Describe(a, Record.None)))
                 generated[attribute.Name] = true;

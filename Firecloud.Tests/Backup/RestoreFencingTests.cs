@@ -126,7 +126,10 @@ public sealed class RestoreFencingTests : IDisposable
         await FirecloudBackup.RestoreAsync(client, WriteBackup(highEpoch), overwrite: true);
         var restored = (await client.GetAsync("key"))!;
         Assert.InRange(restored.Version.Value.Ballot.Epoch, highEpoch + Epochs.RestoreJump, Epochs.MaxRestored);
-        Assert.True((await client.GetAndRenewAsync("key"))!.Version > restored.Version, "The lease was not restored.");
+        Assert.True(
+            (await client.GetAndRenewAsync("key"))!.Version > restored.Version,
+            "The sliding expiration was not restored."
+        );
     }
 
     [Fact]
@@ -192,7 +195,7 @@ public sealed class RestoreFencingTests : IDisposable
     {
         using var writer = new BackupWriter(Path.Combine(_directory, $"epoch-{epoch}"));
         writer.WriteHeader(new BackupHeader(1, DateTimeOffset.UtcNow, epoch, 256, [("a:1", 1)]));
-        writer.Add(new BackupRecord("key"u8.ToArray(), [], default, ExpiresAt: 1) { LeaseMs = 600_000 });
+        writer.Add(new BackupRecord("key"u8.ToArray(), [], default, ExpiresAt: 4_102_444_800_000) { LeaseMs = 600_000 });
         return writer.Complete(DateTimeOffset.UtcNow, new Ballot(epoch, 1, 0, 1)).File;
     }
 }

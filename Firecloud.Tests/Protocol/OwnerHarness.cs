@@ -107,6 +107,9 @@ internal class OwnerHarness
     /// <summary>Gets a value indicating whether the writes that have waited for a takeover are resent.</summary>
     public bool ResendsWrites { get; init; } = true;
 
+    /// <summary>Gets the key of the first attempts that name none.</summary>
+    public Key Key { get; init; } = Make.Key;
+
     /// <summary>Gets the ballot that <see cref="BecomeOwner"/> acquired.</summary>
     public Ballot Ballot { get; private set; }
 
@@ -141,7 +144,7 @@ internal class OwnerHarness
     /// the replicas.
     /// </summary>
     public IReadOnlyList<ReplicaItem> Submit(ulong number, Operation operation, Key? key = null) =>
-        Submit(Make.Request(number, operation, Ballot, key: key));
+        Submit(Make.Request(number, operation, Ballot, key: key ?? Key));
 
     /// <summary>
     /// Submits the second attempt of an operation. Returns the messages that the proposer broadcasts to the replicas.

@@ -204,6 +204,7 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
         await AssertNoQuorumAsync(client.GetAsync(keys[0]));
 
         await cluster.HealAsync();
+        cluster.Clock.Advance(8 * Day); // The increments have restarted the sliding expiration.
         Assert.All(await client.GetManyAsync(keys), entry => Assert.Equal("2", entry?.Text));
         cluster.Clock.Advance(Day);
         Assert.All(await client.GetManyAsync(keys), Assert.Null);

@@ -1,6 +1,8 @@
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Wire;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Wire;
@@ -19,6 +21,41 @@ public sealed class MessageTableTests
         Assert.Equal(11, GetMinVersion(new RecentUse([])));
         Assert.Equal(10, GetMinVersion(new CachesFull(0)));
         Assert.Equal(0, GetMinVersion(new StatusRequest()));
+    }
+
+    [Fact]
+    public void Encoder_omits_the_expiration_fields_for_a_receiver_of_version_11()
+    {
+        var put = Operation.Put([1]).WithSlidingExpiryUntil(5000, 20);
+        var create = put with
+        {
+            Kind = OperationKind.Update,
+            Update = new() { Change = UpdateChange.Set, Expiry = ExpiryRule.At },
+        };
+        foreach (var operation in new[] { put, create })
+        {
+            var batch = new RequestBatch(1, 1, [Make.Request(1, operation)]);
+            Assert.Equal((5000, 20, false), GetExpiry(RoundTrip(batch, 12).Requests[0].Operation));
+            Assert.Equal((20, 20, true), GetExpiry(RoundTrip(batch, 11).Requests[0].Operation));
+        }
+        var change = new Change(Make.Key, Make.Version(1, 1)) { ReplacesExpiredValue = true };
+        var changes = new ChangesResponse(0, 1, 1, 1, 0, 0, [change], IsCaughtUp: true);
+        Assert.Equal([change], RoundTrip(changes, 12).Changes);
+        Assert.False(RoundTrip(changes, 11).Changes[0].ReplacesExpiredValue);
+        var state = new WatchedState(Make.Key, Make.Version(1, 1), Exists: true, null, 0) { SkippedExpirations = 2 };
+        var states = new WatchResponse(1, 1, null, IsNewChannel: false, null, [state]);
+        Assert.Equal([state], RoundTrip(states, 12).States);
+        Assert.Equal(0, RoundTrip(states, 11).States[0].SkippedExpirations);
+
+        static (long, long, bool) GetExpiry(Operation read) => (read.ExpiresAt, read.LeaseMs, read.ExpiresFromNow);
+
+        static T RoundTrip<T>(T message, byte version)
+            where T : class
+        {
+            var bytes = Codec.AnyCluster.EncodeToSpan(message, clusterId: 0, out var minVersion, version).ToArray();
+            Assert.Equal(version == 12 ? 12 : 0, minVersion);
+            return (T)Codec.AnyCluster.Decode(bytes);
+        }
     }
 
     [Theory]

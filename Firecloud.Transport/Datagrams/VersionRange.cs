@@ -14,7 +14,7 @@ internal readonly record struct VersionRange(byte Min, byte Max)
     public const string TestOverridePath = "firecloud-tests.protocol-versions";
 
     /// <summary>Gets the protocol versions that this build implements.</summary>
-    public static VersionRange Supported => new(9, 11);
+    public static VersionRange Supported => new(9, 12);
 
     /// <summary>Returns the range to advertise in handshakes: <see cref="Supported"/>, unless a test overrides it.</summary>
     /// <param name="systemConfig">The configuration of the whole actor system.</param>

@@ -36,6 +36,14 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor, ClientRo
     /// <summary>Gets whether a frame for the actor's node is being sent in fragments.</summary>
     public bool IsSendingLargeFrame => fastPath.FindHandle(actor.Path.Address) is { HasBackground: true };
 
+    private byte SessionVersion =>
+        _isEnabled && (client is null ? fastPath.FindHandle(actor.Path.Address) : client.Handle) is { } handle
+            ? handle.Version
+            : (byte)0;
+
+    /// <summary>Returns the highest protocol version that a frame for an actor may require, or 0 without a session.</summary>
+    public static byte GetMaxVersion(IActorRef receiver) => receiver is FrameRef remote ? remote.SessionVersion : (byte)0;
+
     /// <summary>Returns the UTF-8 path of a remote actor in the format that Akka's envelope uses.</summary>
     public static byte[] GetRecipientPath(IActorRef remote) => Encoding.UTF8.GetBytes(remote.Path.ToSerializationFormat());
 

@@ -94,6 +94,6 @@ internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : 
     // clocks of different machines may disagree. All nodes of a test cluster read the same wall clock, so that clock is enough.
     private sealed class SharedClockExpirationRules : ExpirationRules
     {
-        public override long GetExpiryClockMs(Record record, long wallMs, long knownForMs) => wallMs;
+        public override long GetExpiryClockMs(Key key, Record record, long wallMs, long knownForMs) => wallMs;
     }
 }

@@ -503,8 +503,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         var request = pendingOperation.Request;
         var latest = state.Latest!;
-        // Evaluate the operation as if an expired value were absent. If the operation writes nothing, the expired value is
-        // replaced with a tombstone below.
+        // Evaluate the operation as if an expired value were absent. That value is replaced with a tombstone below even if the
+        // operation writes, because the change logs report an expiration by its tombstone.
         var effective = IsExpired(state) ? context.Rules.Expiration.AsExpired(latest) : latest;
         var decision = Decide(request.Operation, effective) with
         {
@@ -527,7 +527,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
         else
         {
-            Accept(state, effective.Apply(NextVersion(), request.Id, decision), pendingOperation, decision);
+            Accept(state, ExpireIfDue(state).Apply(NextVersion(), request.Id, decision), pendingOperation, decision);
             if (TransactionKeys.IsSlot(request.Key.Span) && CommitRecord.IsCommit(decision.Value))
                 context.TransactionCounters.Commits++;
         }
@@ -558,7 +558,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             context.LockWaits.ReportIfOverdue(state, held, principalTag: 0, context.NowMs);
         else if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
             Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
-        else if (latest.LeaseMs > 0 && latest.EffectiveExpiresAt <= context.WallMs)
+        else if (rules.Expiration.IsLease(state.Key, latest) && latest.EffectiveExpiresAt <= context.WallMs)
         {
             // The stored expiration time has passed, but the lease is still running on this node, so extend the stored time.
             // Otherwise, replicas would keep reporting this key as expired and crowd out the keys that really have expired.
@@ -577,7 +577,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         operation.Decide(effective, context.MaxValueBytes, context.LatestWallMs);
 
     private long GetExpiryClockMs(KeyState state) =>
-        context.Rules.Expiration.GetExpiryClockMs(state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);
+        context.Rules.Expiration.GetExpiryClockMs(state.Key, state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);
 
     private void AcceptBlind(KeyState state, PendingOperation pendingOperation)
     {

@@ -35,6 +35,9 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
     /// <summary>Gets the first protocol version that can read the written bytes, or 0 if all supported versions can.</summary>
     public byte MinVersion { get; private set; }
 
+    /// <summary>Gets or sets the protocol version of the receiver. See <see cref="TryRequireVersion"/>.</summary>
+    public byte MaxVersion { get; set; } = byte.MaxValue;
+
     public byte[] ToArray() => WrittenSpan.ToArray();
 
     /// <summary>
@@ -54,6 +57,15 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
 
     /// <summary>Raises <see cref="MinVersion"/> to the protocol version that introduced a kind, flag or field.</summary>
     public void RequireVersion(byte version) => MinVersion = Math.Max(MinVersion, version);
+
+    /// <summary>Requires the version of an optional field, or returns false if the receiver cannot read that field.</summary>
+    public bool TryRequireVersion(byte version)
+    {
+        if (version > MaxVersion)
+            return false;
+        RequireVersion(version);
+        return true;
+    }
 
     /// <summary>Overwrites the first eight bytes, which must already have been written.</summary>
     public void OverwriteFirst64(ulong value) => BinaryPrimitives.WriteUInt64LittleEndian(_buffer, value);

@@ -93,7 +93,10 @@ internal record Operation
         init => _expectedVersion = value == default ? null : value;
     }
 
-    /// <summary>Gets the amount that an increment adds. For a Pull operation, gets the epoch of the shard move.</summary>
+    /// <summary>
+    /// Gets the amount that an increment adds. For a Pull operation, gets the epoch of the shard move. If
+    /// <see cref="ResumesSlidingExpiry"/> is true, gets the duration of that expiration in milliseconds.
+    /// </summary>
     public long Delta { get; init; }
 
     /// <summary>Gets a value indicating whether a put, delete or update returns the previous value.</summary>
@@ -120,10 +123,17 @@ internal record Operation
     public bool ExpiresFromNow { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the relative expiration is a lease. The shard owner measures a lease on its monotonic
-    /// clock, so a wall-clock jump cannot end the lease early.
+    /// Gets a value indicating whether the record keeps the duration of the expiration. The expiration is then a lease on a
+    /// reserved key, and a sliding expiration on any other key. See <see cref="Record.LeaseMs"/>.
     /// </summary>
     public bool IsLease { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether a put or update sets a sliding expiration that has already started, and ends at the
+    /// absolute time <see cref="ExpiresAt"/>.
+    /// </summary>
+    public bool ResumesSlidingExpiry =>
+        IsLease && !ExpiresFromNow && (Kind == OperationKind.Put || Update?.Expiry == ExpiryRule.At);
 
     /// <summary>
     /// Gets a value indicating whether a put restores a key from a backup after its cell has lost its data.
@@ -151,8 +161,11 @@ internal record Operation
     /// <summary>Gets a value indicating whether only an administrator or a member may send the operation.</summary>
     public bool RequiresAdmin => Kind == OperationKind.Pull || IsRestore;
 
-    /// <summary>Gets the lease duration in milliseconds, or 0 if the operation sets no lease.</summary>
-    internal long LeaseMs => IsLease ? ExpiresAt : 0;
+    /// <summary>Gets the <see cref="Record.LeaseMs"/> that the operation sets.</summary>
+    internal long LeaseMs =>
+        !IsLease ? 0
+        : ResumesSlidingExpiry ? Delta
+        : ExpiresAt;
 
     /// <summary>
     /// Gets the description of the read-modify-write, or null unless the kind is <see cref="OperationKind.Update"/>.
@@ -218,7 +231,7 @@ internal record Operation
     /// <summary>Gets the reason why the operation's expiration is invalid, or null if it is valid.</summary>
     internal string? ExpiryValidationError =>
         ExpiresAt < 0 ? $"The expiration time is {ExpiresAt}, but it must be at least 1 ms."
-        : IsLease && (!ExpiresFromNow || ExpiresAt == 0)
+        : IsLease && (!(ExpiresFromNow || ResumesSlidingExpiry) || ExpiresAt == 0 || LeaseMs <= 0)
             ? "A lease requires a positive duration instead of an absolute expiration time."
         : LeaseMs > MaxLeaseMs ? $"The lease duration is {LeaseMs} ms, but the maximum is {MaxLeaseMs} ms (one year)."
         : null;
@@ -227,7 +240,8 @@ internal record Operation
     public const long MaxLeaseMs = 366L * 24 * 60 * 60 * 1000;
 
     /// <summary>
-    /// Returns a copy of this write that sets the same expiration as an existing record. A lease restarts with its full duration.
+    /// Returns a copy of this write that sets the same expiration as an existing record. A sliding expiration or a lease restarts
+    /// with its full duration.
     /// </summary>
     /// <param name="expiresAt">The <see cref="Record.ExpiresAt"/> of the existing record.</param>
     /// <param name="leaseMs">The <see cref="Record.LeaseMs"/> of the existing record.</param>
@@ -237,6 +251,18 @@ internal record Operation
             ExpiresAt = leaseMs == 0 ? expiresAt : leaseMs,
             ExpiresFromNow = leaseMs != 0,
             IsLease = leaseMs != 0,
+        };
+
+    /// <summary>Returns a copy of this put or update that sets a sliding expiration, which ends at the given time.</summary>
+    /// <param name="expiresAt">The time at which the value expires unless it is used, in Unix milliseconds.</param>
+    /// <param name="durationMs">The duration by which each use extends the expiration, in milliseconds.</param>
+    internal Operation WithSlidingExpiryUntil(long expiresAt, long durationMs) =>
+        this with
+        {
+            ExpiresAt = expiresAt,
+            ExpiresFromNow = false,
+            IsLease = true,
+            Delta = durationMs,
         };
 
     /// <summary>Gets the operation that reads the value of a key.</summary>
@@ -355,12 +381,7 @@ internal record Operation
             case OperationKind.Increment:
                 return DecideIncrement(record, wallMs);
             case OperationKind.Update:
-                return Update!.Decide(
-                    this,
-                    record,
-                    maxValueBytes,
-                    Update.Expiry == ExpiryRule.Renew ? wallMs : ResolveExpiry(wallMs)
-                );
+                return Update!.Decide(this, record, maxValueBytes, wallMs);
             default:
                 throw new InvariantViolationException(
                     $"Cannot evaluate an operation of kind {Kind}. Only write operations that the decoder has validated are expected here."
@@ -389,7 +410,7 @@ internal record Operation
         var (expiresAt, leaseMs) =
             ExpiresAt != 0 && record.EffectiveExpiresAt == 0
                 ? (ResolveExpiry(wallMs), LeaseMs)
-                : (record.ExpiresAt, record.LeaseMs);
+                : (record.GetExpiryAfterWrite(wallMs), record.LeaseMs);
         return Decision.Write(text, expiresAt, false) with { Number = sum, LeaseMs = leaseMs };
     }
 

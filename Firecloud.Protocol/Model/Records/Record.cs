@@ -116,8 +116,9 @@ internal sealed class Record
     }
 
     /// <summary>
-    /// Gets the lease duration in milliseconds, or 0 if the value has no lease. The shard owner measures the lease on its
-    /// monotonic clock, and uses <see cref="ExpiresAt"/> only to decide when to check whether the lease has ended.
+    /// Gets the duration of the sliding expiration or the lease in milliseconds, or 0 if the value has neither. A sliding
+    /// expiration ends at <see cref="ExpiresAt"/>. The shard owner measures the lease of a reserved key on its monotonic clock,
+    /// and uses <see cref="ExpiresAt"/> only to decide when to check whether the lease has ended.
     /// </summary>
     public long LeaseMs
     {
@@ -242,6 +243,10 @@ internal sealed class Record
     /// </summary>
     /// <param name="key">The key of the record.</param>
     internal ulong ComputeDigest(Key key) => MerkleTree.ComputeDigest(key, Version, Value, ValueKind, Value is null, ExpiresAt);
+
+    /// <summary>Returns the expiration time after a write that keeps the expiration, which restarts a sliding one.</summary>
+    /// <param name="wallMs">The time of the write, in Unix milliseconds.</param>
+    internal long GetExpiryAfterWrite(long wallMs) => LeaseMs > 0 && Value is not null ? wallMs + LeaseMs : EffectiveExpiresAt;
 
     /// <summary>
     /// Returns a record that represents an absent key. The key may have had a tombstone that was purged along with its request

@@ -231,12 +231,15 @@ internal sealed record Update
     /// <param name="operation">The operation that contains this update and its operands.</param>
     /// <param name="record">The key's latest record, whose value must not have expired.</param>
     /// <param name="maxValueBytes">The maximum length of the resulting value, in bytes.</param>
-    /// <param name="expiresAt">
-    /// The new expiration time for <see cref="ExpiryRule.At"/>, or the current time for <see cref="ExpiryRule.Renew"/>, in Unix
-    /// milliseconds.
-    /// </param>
-    internal Decision Decide(Operation operation, Record record, int maxValueBytes, long expiresAt)
+    /// <param name="wallMs">The shard owner's wall-clock time, in Unix milliseconds.</param>
+    internal Decision Decide(Operation operation, Record record, int maxValueBytes, long wallMs)
     {
+        var expiresAt = Expiry switch
+        {
+            ExpiryRule.At => operation.ResolveExpiry(wallMs),
+            ExpiryRule.Keep or ExpiryRule.Renew => record.GetExpiryAfterWrite(wallMs),
+            _ => 0,
+        };
         if ((RequiresString || IsPartialChange) && record.ValueKind != ValueKind.String)
             return Decision.NoChange(Outcome.NotANumber);
         if (!AreConditionsMet(operation, record, expiresAt) || (Expiry == ExpiryRule.Renew && record.LeaseMs == 0))
@@ -310,15 +313,12 @@ internal sealed record Update
         return write with { Number = number, Removed = removed };
     }
 
-    private Decision CreateWriteDecision(Operation operation, Record record, byte[] value, long timeMs)
+    private Decision CreateWriteDecision(Operation operation, Record record, byte[] value, long expiresAt)
     {
-        var (expiresAt, leaseMs) = Expiry switch
-        {
-            ExpiryRule.Keep => (record.EffectiveExpiresAt, record.EffectiveExpiresAt == 0 ? 0 : record.LeaseMs),
-            ExpiryRule.At => (timeMs, operation.LeaseMs),
-            ExpiryRule.Renew => (timeMs + record.LeaseMs, record.LeaseMs),
-            _ => (0, 0),
-        };
+        var leaseMs =
+            expiresAt == 0 ? 0
+            : Expiry == ExpiryRule.At ? operation.LeaseMs
+            : record.LeaseMs;
         return Decision.Write(value, expiresAt, operation.ReturnsOld) with
         {
             Number = value.Length,

@@ -11,6 +11,8 @@ public class OwnerExpiryTests
 {
     private const long ExpirationMs = 1000;
 
+    private static readonly Key LockKey = new(LockNames.ToKey("job"u8));
+
     private readonly ReplicaSet _replicas = new();
 
     [Fact]
@@ -56,11 +58,11 @@ public class OwnerExpiryTests
     }
 
     [Fact]
-    public void CompareAndSet_treats_an_expired_value_as_absent_and_needs_only_one_Accept()
+    public void CompareAndSet_treats_an_expired_value_as_absent_and_sends_its_tombstone_in_the_same_round()
     {
         var owner = CreateOwner(ExpirationMs);
         var sent = owner.Submit(2, Operation.CompareAndSet((byte[]?)null, Make.Bytes("w")));
-        Assert.Equal("w", Make.Text(Assert.Single(sent).Record!.Value));
+        Assert.Equal([null, "w"], sent.Select(item => Make.Text(item.Record!.Value)));
         owner.DeliverAll();
         Assert.Equal(Outcome.Applied, owner.ReplyTo(2)!.Outcome);
         Assert.Equal("w", Make.Text(owner.Run(3, Operation.Get).Value));
@@ -290,9 +292,29 @@ public class OwnerExpiryTests
     }
 
     [Fact]
+    public void Sliding_expiration_ends_at_its_stored_time_under_a_new_owner()
+    {
+        var owner = CreateOwner(ExpirationMs);
+        owner.Run(2, Operation.Put(Make.Bytes("1")).WithExpiryOf(0, leaseMs: 250));
+        owner.Proposer.Context.WallMs += 200;
+        owner.Run(3, Operation.Increment(1));
+        owner.Proposer.Context.WallMs += 200;
+        owner.Run(
+            4,
+            Operation.FromUpdate(new Update { Change = UpdateChange.Append, Expiry = ExpiryRule.Keep }, Make.Bytes("0"))
+        );
+
+        var next = new OwnerHarness(_replicas, self: 1).BecomeOwner(above: owner.Ballot);
+        next.Proposer.Context.WallMs = ExpirationMs + 649;
+        Assert.Equal("20", Make.Text(next.Run(5, Operation.Get).Value));
+        next.Proposer.Context.WallMs++;
+        Assert.Null(next.Run(6, Operation.Get).Value);
+    }
+
+    [Fact]
     public void Lease_duration_is_measured_on_the_monotonic_clock_of_the_current_owner()
     {
-        var owner = new OwnerHarness(_replicas).BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
+        var owner = new OwnerHarness(_replicas) { Key = LockKey }.BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
         var context = owner.Proposer.Context;
         context.WallMs = ExpirationMs;
         var lease = Operation.Put(Make.Bytes("v")) with { ExpiresAt = 250, ExpiresFromNow = true, IsLease = true };
@@ -310,7 +332,7 @@ public class OwnerExpiryTests
         owner.Proposer.OnTick(context.NowMs + 249);
         Assert.Equal("v", Make.Text(owner.Run(4, Operation.Get).Value));
         // A new shard owner restarts the lease's full duration.
-        var next = new OwnerHarness(_replicas, self: 1).BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
+        var next = new OwnerHarness(_replicas, self: 1) { Key = LockKey }.BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
         next.Proposer.Context.WallMs = 10 * ExpirationMs;
         Assert.Equal("v", Make.Text(next.Run(5, Operation.Get).Value));
         next.Proposer.OnTick(next.Proposer.Context.NowMs + 250);
@@ -321,7 +343,7 @@ public class OwnerExpiryTests
     public void Lease_expires_even_if_its_key_is_evicted_from_the_cache()
     {
         var lease = Operation.Put(Make.Bytes("v")) with { ExpiresAt = 5000, ExpiresFromNow = true, IsLease = true };
-        var owner = new OwnerHarness(_replicas, limits: OwnerHarness.LimitsWithCache(1)).BecomeOwner();
+        var owner = new OwnerHarness(_replicas, limits: OwnerHarness.LimitsWithCache(1)) { Key = LockKey }.BecomeOwner();
         var others = Enumerable.Range(0, 4).Select(i => new Key($"other {i}")).ToList();
         owner.Run(1, lease);
         var number = 2ul;
@@ -345,9 +367,9 @@ public class OwnerExpiryTests
     public void New_owner_honors_the_full_duration_of_an_existing_lease_despite_cache_eviction(int cachedKeys)
     {
         var replicas = new ReplicaSet();
-        var old = new OwnerHarness(replicas, self: 3).BecomeOwner();
+        var old = new OwnerHarness(replicas, self: 3) { Key = LockKey }.BecomeOwner();
         old.Run(1, Operation.Get);
-        var next = new OwnerHarness(replicas, self: 0, OwnerHarness.LimitsWithCache(cachedKeys)).BecomeOwner(
+        var next = new OwnerHarness(replicas, self: 0, OwnerHarness.LimitsWithCache(cachedKeys)) { Key = LockKey }.BecomeOwner(
             old.Ballot,
             quorum: [0, 1]
         );
@@ -359,7 +381,7 @@ public class OwnerExpiryTests
         old.Submit(3, TakeLock("A"));
         old.Deliver(3);
         next.Proposer.SetReachable([0, 3]); // The only quorum contains the lease.
-        next.Submit(Make.Request(3, TakeLock("A"), old.Ballot, attempt: 2));
+        next.Submit(Make.Request(3, TakeLock("A"), old.Ballot, attempt: 2, key: LockKey));
         next.Deliver(3, 0);
         next.DeliverAll();
         Assert.Equal(Outcome.Applied, next.ReplyTo(3)!.Outcome);
@@ -387,8 +409,8 @@ public class OwnerExpiryTests
     public void Lease_expires_on_time_under_a_new_shard_owner_while_another_client_keeps_trying_to_take_it()
     {
         var replicas = new ReplicaSet();
-        var old = new OwnerHarness(replicas, self: 3).BecomeOwner();
-        var next = new OwnerHarness(replicas, self: 0, OwnerHarness.LimitsWithCache(0));
+        var old = new OwnerHarness(replicas, self: 3) { Key = LockKey }.BecomeOwner();
+        var next = new OwnerHarness(replicas, self: 0, OwnerHarness.LimitsWithCache(0)) { Key = LockKey };
         old.Proposer.Context.WallMs = next.Proposer.Context.WallMs = 1;
         old.Run(1, TakeLock("A"));
         next.BecomeOwner(old.Ballot);
@@ -396,7 +418,7 @@ public class OwnerExpiryTests
         {
             next.Proposer.OnTick((long)second * 1000);
             var floor = next.Proposer.GetOwner(0).NewestChosen;
-            next.Submit(Make.Request(10 + second, TakeLock("B"), old.Ballot, attempt: 2, floor));
+            next.Submit(Make.Request(10 + second, TakeLock("B"), old.Ballot, attempt: 2, floor, key: LockKey));
             next.DeliverAll();
             Assert.Equal(second < 10 ? Outcome.NotMatched : Outcome.Applied, next.ReplyTo(10 + second)!.Outcome);
             Assert.Equal(0, next.CachedKeyCount);
@@ -406,20 +428,20 @@ public class OwnerExpiryTests
     [Fact]
     public void New_shard_owner_waits_one_full_lease_duration_before_expiring_an_existing_lease()
     {
-        var owner = new OwnerHarness(_replicas).BecomeOwner();
+        var owner = new OwnerHarness(_replicas) { Key = LockKey }.BecomeOwner();
         owner.Run(1, Operation.Put(Make.Bytes("v")) with { ExpiresAt = 250, ExpiresFromNow = true, IsLease = true });
-        var next = new OwnerHarness(_replicas, self: 1).BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
+        var next = new OwnerHarness(_replicas, self: 1) { Key = LockKey }.BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
         next.Proposer.Context.WallMs = 10 * ExpirationMs;
-        next.Proposer.Expire(Make.Key);
+        next.Proposer.Expire(LockKey);
         next.Flush();
         next.DeliverAll();
-        var record = _replicas.Stores[0].Get(0, Make.Key).Record;
+        var record = _replicas.Stores[0].Get(0, LockKey).Record;
         Assert.Equal(("v", 10 * ExpirationMs + 250), (Make.Text(record.Value), record.ExpiresAt));
         next.Proposer.OnTick(next.Proposer.Context.NowMs + 250);
-        next.Proposer.Expire(Make.Key);
+        next.Proposer.Expire(LockKey);
         next.Flush();
         next.DeliverAll();
-        Assert.Null(_replicas.Stores[0].Get(0, Make.Key).Record.Value);
+        Assert.Null(_replicas.Stores[0].Get(0, LockKey).Record.Value);
     }
 
     [Fact]

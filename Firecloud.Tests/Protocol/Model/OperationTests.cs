@@ -123,7 +123,7 @@ public class OperationTests
         foreach (var record in new[] { Absent, Tombstone, CreateCounter(0, 0), expiring.AsExpired, leased.AsExpired })
             Assert.Equal((expiresAt, leaseMs), GetExpiry(record));
         Assert.Equal((1234, 0), GetExpiry(expiring));
-        Assert.Equal((1234, 77), GetExpiry(leased));
+        Assert.Equal((1077, 77), GetExpiry(leased));
         AssertFails(Outcome.NotANumber, increment.Decide(RecordA));
 
         (long, long) GetExpiry(Record record)

@@ -41,6 +41,34 @@ public sealed class WatchHubTests
     }
 
     [Fact]
+    public void Watch_reports_an_expiration_once_even_if_its_entry_arrives_after_the_next_value()
+    {
+        var bench = new WatchHubHarness(Rules.Protocol);
+        var started = bench.StartWatch();
+        var write = new Change(Key, Version(2));
+        bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 5000, write);
+        bench.CompleteGet(Key, Version(2), "new");
+
+        bench.RespondWithChanges(0, log: 10, after: 0, ageMs: 5000, write with { ReplacesExpiredValue = true });
+        bench.CompleteGet(Key, Version(2), "new");
+        bench.RespondWithChanges(
+            2,
+            log: 12,
+            after: 0,
+            ageMs: 5000,
+            write with
+            {
+                ReplacesExpiredValue = true,
+            },
+            new(Key, Version(3))
+        );
+        bench.CompleteGet(Key, Version(3), "newer");
+
+        var states = bench.SendNext(started)!.States;
+        Assert.Equal([(Version(2), 1), (Version(3), 0)], states.Select(state => (state.Version, state.SkippedExpirations)));
+    }
+
+    [Fact]
     public void Watchers_of_one_principal_resume_from_old_tokens_in_small_steps()
     {
         var bench = new WatchHubHarness(Rules.Protocol);

@@ -58,6 +58,9 @@ internal sealed class ClientOperation(int number, int endpoint, Key key, Operati
 
     public bool HasReturned => ReturnedAt != Checked.Operation.Never;
 
+    /// <summary>Gets a value indicating whether the operation sets the lease of a lock.</summary>
+    public bool HasLease => Operation.IsLease && LockNames.IsLockKey(Key.Span);
+
     public long DurationMs => HasReturned ? (ReturnedAt >> SimHistory.SequenceBits) - (CalledAt >> SimHistory.SequenceBits) : 0;
 
     public override string ToString() =>

@@ -65,7 +65,10 @@ internal static class SimHistory
         var touched = operations.Where(a => IsTouch(a.Operation)).Select(a => a.Key).ToHashSet();
         var expiresBy = operations
             .Where(a => a.Operation.ExpiresAt != 0 && !IsTouch(a.Operation))
-            .ToDictionary(a => (a.Key, GetWriteId(Decode(a.Operation.Value)!)), a => GetLatestExpiration(simulation, a));
+            .ToDictionary(
+                a => (a.Key, GetWriteId(Decode(a.Operation.Value)!)),
+                a => GetLatestExpiration(simulation, a, operations)
+            );
         // A node that cannot tell which clock is wrong lets values expire late.
         if (expiresBy.Count == 0 || simulation.Nodes.Any(node => node.HadUncertainTime))
             return null;
@@ -108,7 +111,7 @@ internal static class SimHistory
                 ? Decode(clientOperation.Result.Value)
                 : null;
         var first =
-            clientOperation.Operation.IsLease ? (clientOperation.CalledAt >> SequenceBits) + clientOperation.Operation.ExpiresAt
+            clientOperation.HasLease ? (clientOperation.CalledAt >> SequenceBits) + clientOperation.Operation.ExpiresAt
             : clientOperation.Operation.ExpiresFromNow
                 ? (clientOperation.CalledAt >> SequenceBits)
                     + clientOperation.Operation.ExpiresAt
@@ -123,11 +126,15 @@ internal static class SimHistory
 
     // Returns the time in the operation history by which the written value has expired on every node's clock. For a time-to-live,
     // the clock skew is added twice, because one node may compute the expiration time and another may check it.
-    private static long GetLatestExpiration(Simulation simulation, ClientOperation clientOperation)
+    private static long GetLatestExpiration(
+        Simulation simulation,
+        ClientOperation clientOperation,
+        IReadOnlyList<ClientOperation> all
+    )
     {
         // The expiration time of a lease has no upper bound, because the lease restarts whenever the shard gets a new owner.
         if (
-            clientOperation.Operation.IsLease
+            clientOperation.HasLease
             || clientOperation.Operation.ExpiresFromNow && clientOperation.Result.Kind != ResultKind.Done
         )
             return Operation.Never;
@@ -136,7 +143,35 @@ internal static class SimHistory
                 + clientOperation.Operation.ExpiresAt
                 + 2 * simulation.Options.MaxClockSkewMs
             : clientOperation.Operation.ExpiresAt + simulation.Options.MaxClockSkewMs - Simulation.StartWallMs;
+        if (clientOperation.Operation.IsLease && !TryExtendSlidingExpiration(simulation, clientOperation, all, ref last))
+            return Operation.Never;
         return (last + 1 << SequenceBits) - 1;
+    }
+
+    // Each change of a part of the value restarts a sliding expiration. Returns false if the time of such a change is unknown.
+    private static bool TryExtendSlidingExpiration(
+        Simulation simulation,
+        ClientOperation write,
+        IReadOnlyList<ClientOperation> all,
+        ref long lastMs
+    )
+    {
+        if (simulation.Transactions is not null)
+            return false;
+        var changes = all.Where(a =>
+            a.Key == write.Key && (a.Operation.Kind == ProtocolKind.Increment || a.Operation.Update?.Expiry == ExpiryRule.Keep)
+        );
+        foreach (var change in changes.OrderBy(a => a.CalledAt))
+        {
+            if (change.CalledAt >> SequenceBits > lastMs)
+                break;
+            if (!change.HasReturned || change.Result.Kind == ResultKind.Unknown)
+                return false;
+            var extendedMs =
+                (change.ReturnedAt >> SequenceBits) + write.Operation.LeaseMs + 2 * simulation.Options.MaxClockSkewMs;
+            lastMs = Math.Max(lastMs, extendedMs);
+        }
+        return true;
     }
 
     public static Operation ToHistory(ClientOperation source)

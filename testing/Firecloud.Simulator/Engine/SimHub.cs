@@ -70,7 +70,8 @@ internal sealed class SimHub(Simulation simulation, SimNode node, Replica replic
         _hub.Responses.Clear();
     }
 
-    private sealed class GetRequest(SimHub hub, Key key) : PendingRequest(key, Operation.Get, GetTimeoutMs)
+    private sealed class GetRequest(SimHub hub, Key key)
+        : PendingRequest(key, Operation.Get with { ReturnsExpiry = true }, GetTimeoutMs)
     {
         public override void Complete(in OperationResult result) => hub.SendToSelf(new GetCompleted(Key, result));
     }

@@ -71,7 +71,10 @@ internal sealed class SimReplica
         }
         _replica.DiskSpace = _node.DiskSpace;
         if (message is ReplicaRequest request)
+        {
+            _replica.SetTime(_node.ClusterTime.EarliestMs);
             _replica.OnRequest(request);
+        }
         else if (message is RangeSliceRequest local && local.From == _node.Slot)
             _replica.OnRangeSliceRequest(local);
         else if (!_replica.TryHandle(message))

@@ -17,6 +17,7 @@ internal sealed class SimWatcher(Simulation simulation)
 
     // The latest known state of each key, including deleted keys.
     private readonly Dictionary<Key, (RecordVersion Version, string Value)> _known = [];
+    private readonly Dictionary<Key, int> _expirations = [];
     private readonly HashSet<Key> _toRead = [];
     private readonly WatchReader _reader = new(new WatchRequest([], 0, 0, null));
     private int _nodeIndex = -1;
@@ -30,6 +31,7 @@ internal sealed class SimWatcher(Simulation simulation)
     private int _requestNumber;
     private long _requestSentMs = -1;
     private long _absentUntilMs;
+    private long _lastGapMs;
     private long _quietSinceMs = -1;
     private List<Key>? _unverifiedKeys; // The keys that the final verification has not compared yet.
 
@@ -86,11 +88,15 @@ internal sealed class SimWatcher(Simulation simulation)
         var (changes, toRead) = _reader.ProcessResponse(watchResponse, simulation.NowMs);
         foreach (var state in changes)
             RecordState(state.Key, state.Version, state.Value);
+        foreach (var state in watchResponse.States)
+            _expirations[state.Key] =
+                _expirations.GetValueOrDefault(state.Key) + state.SkippedExpirations + (state.HasExpired ? 1 : 0);
         _isListing = WatchReader.RequiresFullRead(watchResponse);
         if (_isListing)
         {
             _known.Clear();
             Gaps++;
+            _lastGapMs = simulation.NowMs;
             toRead = simulation.Keys;
         }
         _toRead.UnionWith(toRead);
@@ -197,8 +203,31 @@ internal sealed class SimWatcher(Simulation simulation)
                     $"The watcher's last value of key {key} is {value} at version {version}, but the stored value is {PacketFormatter.FormatValue(result.Value)} at version {result.Version}.";
             return;
         }
+        if (simulation.Options.CountsExpirations)
+            VerifyExpirations(key);
         _unverifiedKeys.Remove(key);
         IsDone = _unverifiedKeys.Count == 0;
+    }
+
+    // Every value has expired by now, unless one of the final puts has replaced it first.
+    private void VerifyExpirations(Key key)
+    {
+        var writes = simulation.Workload.Operations.Where(a => a.Key == key && a.Operation.ExpiresAt != 0).ToList();
+        var max = writes.Count(a => a.Result is not { Kind: ResultKind.Done, Outcome: Outcome.NotMatched });
+        var firstPutMs = simulation
+            .Workload.Operations.Where(a => a.Key == key && a.Operation.Kind == OperationKind.Put)
+            .Min(a => (long?)(a.CalledAt >> SimHistory.SequenceBits));
+        var min = writes.Count(a => a.Result is { Kind: ResultKind.Done, Outcome: Outcome.Applied } && MustBeReported(a));
+        var reported = _expirations.GetValueOrDefault(key);
+        if (reported < min || reported > max)
+            Violation ??= $"The watcher received {reported} expirations of key {key}, but {min} to {max} values have expired.";
+
+        bool MustBeReported(ClientOperation write)
+        {
+            var expiredByMs = (write.ReturnedAt >> SimHistory.SequenceBits) + write.Operation.ExpiresAt;
+            var mayBeReplaced = expiredByMs + (2 * simulation.Options.MaxClockSkewMs) >= firstPutMs;
+            return write.CalledAt >> SimHistory.SequenceBits > _lastGapMs && !mayBeReplaced;
+        }
     }
 
     private void Get(Key key, int generation, Action<Key, OperationResult> onResult)

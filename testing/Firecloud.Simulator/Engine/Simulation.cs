@@ -84,6 +84,8 @@ internal sealed partial class Simulation
             Invariants = new StateInvariants(Group.GetConfiguration) { IsLeaseRunning = id => Workload.IsLeaseRunning(id) };
         Network = new SimNetwork(this, Options, NodeCount + Options.Clients);
         Keys = Cells?.ChooseKeys() ?? AllKeys.AsMemory(0, Options.Keys).ToArray();
+        if (Options.UsesLockKeys)
+            Keys = Array.ConvertAll(Keys, key => new Key(LockNames.ToKey(key.Span)));
         Nodes = [.. Enumerable.Range(0, NodeCount).Select(i => new SimNode(this, i, Cells?.GetGroup(i) ?? Group))];
         Endpoints = new ISimEndpoint[NodeCount + Options.Clients];
         for (var i = 0; i < Endpoints.Length; i++)

@@ -131,7 +131,7 @@ internal sealed class Workload(Simulation simulation)
     /// <inheritdoc cref="StateInvariants.IsLeaseRunning"/>
     public bool IsLeaseRunning(RequestId request) =>
         _operations.Exists(a =>
-            a.Operation.IsLease
+            a.HasLease
             && a.Ids.Contains(request)
             && simulation.NowMs < (a.CalledAt >> SimHistory.SequenceBits) + a.Operation.ExpiresAt
         );
@@ -305,13 +305,15 @@ internal sealed class Workload(Simulation simulation)
 
     public Operation ChooseOperation(int endpoint)
     {
+        if (simulation.Options.CountsExpirations)
+            return ChooseLease(LockOperations.Acquire(NewValue())) with { IsLease = false };
         // An isolated node always writes a lease. This exercises the most important case: the next owner finds a lease and cannot
         // tell whether it was chosen.
         if (
             simulation.Options.LeaseRate > 0
             && (simulation.Network.IsIsolated(endpoint) || _random.Chance(simulation.Options.LeaseRate))
         )
-            return ChooseLease();
+            return ChooseLease(_random.OneIn(4) ? LockOperations.Acquire(NewValue()) : Operation.Put(NewValue()));
         if (_random.Chance(simulation.Options.ExpirationRate))
             return ChooseExpiring();
         if (_random.Chance(simulation.Options.UpdateRate))
@@ -334,8 +336,8 @@ internal sealed class Workload(Simulation simulation)
         };
     }
 
-    private Operation ChooseLease() =>
-        (_random.OneIn(4) ? LockOperations.Acquire(NewValue()) : Operation.Put(NewValue())) with
+    private Operation ChooseLease(Operation write) =>
+        write with
         {
             ExpiresAt = _random.Next(simulation.Options.MaxTimeToLiveMs / 2, simulation.Options.MaxTimeToLiveMs),
             ExpiresFromNow = true,
@@ -354,6 +356,7 @@ internal sealed class Workload(Simulation simulation)
                 ExpiresFromNow = true,
                 IsLease = _random.OneIn(2),
             },
+            1 when timeToLiveMs % 4 == 0 => Operation.Put(NewValue()).WithSlidingExpiryUntil(expiresAt, 1 + timeToLiveMs),
             0 or 1 => Operation.Put(NewValue()) with { ExpiresAt = expiresAt },
             2 => Operation.Put(NewValue(), returnsOld: true) with { ExpiresAt = expiresAt },
             3 => Operation.FromUpdate(

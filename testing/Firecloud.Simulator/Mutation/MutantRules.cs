@@ -213,7 +213,12 @@ internal static class MutantRules
 
     internal sealed class ExpireLeaseByWallClock : ExpirationRules
     {
-        public override long GetExpiryClockMs(Record record, long wallMs, long knownForMs) => wallMs;
+        public override long GetExpiryClockMs(Key key, Record record, long wallMs, long knownForMs) => wallMs;
+    }
+
+    internal sealed class RestartSlidingExpiration : ExpirationRules
+    {
+        public override bool IsLease(Key key, Record record) => record.LeaseMs > 0;
     }
 
     internal sealed class FollowLocalClock : ExpirationRules

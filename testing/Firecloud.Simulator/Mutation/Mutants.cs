@@ -75,7 +75,11 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         new("ExpireTooEarly", () => new Rules { Expiration = new ExpireTooEarly() }) { PreferredSwarm = Swarms.Expiring },
         new("ExpireLeaseByWallClock", () => new Rules { Expiration = new ExpireLeaseByWallClock() })
         {
-            PreferredSwarm = Swarms.Expiring,
+            PreferredSwarm = Swarms.Leasing,
+        },
+        new("RestartSlidingExpiration", () => new Rules { Expiration = new RestartSlidingExpiration() })
+        {
+            PreferredSwarm = Swarms.Sliding,
         },
         new("FollowLocalClock", () => new Rules { Expiration = new FollowLocalClock() }) { PreferredSwarm = Swarms.WrongClock },
         new("TrustLocalClockAtStart", () => new Rules { Expiration = new TrustLocalClockAtStart() })

@@ -89,7 +89,7 @@ internal static class PatchedMutants
             "BallotWithoutBootId",
             "A node uses the same ballots after a restart.",
             Swarms.StaleOwners,
-            new Patch("Local.Round) + 1, context.Self, [|context.Boot|]", "1UL")
+            new Patch("NextRound, context.Self, [|context.Boot|]", "1UL")
         ),
         Create(
             "RespondBeforeSync",
@@ -198,6 +198,18 @@ internal static class PatchedMutants
             new Patch("[|!isDecided|] && record.LeaseMs > 0", "false")
         ),
         Create(
+            "WriteHidesExpiration",
+            "A write replaces an expired value without a tombstone, so no watch reports the expiration.",
+            WatchSwarms.Expiring,
+            new Patch("[|ExpireIfDue(state)|].Apply(", "effective")
+        ),
+        Create(
+            "WatchIgnoresLoggedExpiration",
+            "A watch reports an expiration only if its read finds the tombstone.",
+            WatchSwarms.Expiring,
+            new Patch("isNewExpiration = [|change.ReplacesExpiredValue|]", "false")
+        ),
+        Create(
             "ResumeTokenSkipsUnsettledEntries",
             "A resume token covers entries that were not reported.",
             WatchSwarms.Resuming,
@@ -208,7 +220,7 @@ internal static class PatchedMutants
             "A watch reports a version that only one member has accepted.",
             WatchSwarms.Watching,
             new Patch(
-                "RecordState(key, [|result|], isAbandoned)",
+                "RecordState(pending, [|result|], isAbandoned)",
                 "result.Chosen < pending.NewestVersion ? result with { Version = pending.NewestVersion } : result"
             )
         ),

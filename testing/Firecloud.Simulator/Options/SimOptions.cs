@@ -299,8 +299,16 @@ internal sealed record SimOptions
     /// <summary>Gets the fraction of calls that set an expiration.</summary>
     public double ExpirationRate { get; init; }
 
-    /// <summary>Gets the fraction of client calls that write a value with a lease.</summary>
+    /// <summary>Gets the fraction of client calls that write a value with a lease or a sliding expiration.</summary>
     public double LeaseRate { get; init; }
+
+    /// <summary>Gets a value indicating whether the keys are those of locks, on which a duration is a lease.</summary>
+    public bool UsesLockKeys { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether clients only create absent keys with an expiration, so that the watcher can count them.
+    /// </summary>
+    public bool CountsExpirations { get; init; }
 
     /// <summary>
     /// Gets the fraction of calls that modify the current value. These calls add a decimal number, or append or overwrite bytes
@@ -494,6 +502,6 @@ internal sealed record SimOptions
         + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
         + $"commitFaults={CommitFaultRate} mode={PreferredMode} hints={DrawsHints} reads={ReadOnlyBatchRate} unordered={UnorderedRate} "
-        + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} {Trees} "
+        + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} lockKeys={UsesLockKeys} countsExpirations={CountsExpirations} {Trees} "
         + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} {Stream} pass={MinRecordsForRepairPass} {Cells} {OwnerFailures} departures={ClientDepartureRounds}";
 }

@@ -453,6 +453,7 @@ internal static class Swarms
                 EndpointAffinity = 0,
                 Weights = [1, 0, 0, 0, 0, 0, 0, 0],
                 LeaseRate = r.Pick(0.1, 0.2),
+                UsesLockKeys = true,
                 ExpirationRate = 0,
                 ResubmitRate = 0,
                 MeanTimeoutMs = 100,
@@ -471,6 +472,10 @@ internal static class Swarms
                 },
             }
         );
+
+    /// <summary>Gets the swarm in which shard ownership changes while values have sliding expirations.</summary>
+    public static Swarm Sliding { get; } =
+        new("sliding", (options, r) => Leasing.Focus(options, r) with { UsesLockKeys = false });
 
     private const Faults ReconfigurationFaults =
         Faults.CutLinks | Faults.Partition | Faults.Crash | Faults.LoseState | Faults.UndetectedLinkFailure | Faults.Pause;
@@ -528,6 +533,8 @@ internal static class Swarms
         [
             .. Basic,
             WatchSwarms.ResumingAfterRestarts,
+            WatchSwarms.Expiring,
+            Sliding,
             .. TransactionSwarms.All,
             .. GroupSwarms.All,
             .. TreeSwarms.All,

@@ -32,6 +32,25 @@ internal static class WatchSwarms
         );
 
     /// <summary>
+    /// Gets the swarm in which clients create keys again soon after they have expired, and the watcher counts the expirations.
+    /// </summary>
+    public static Swarm Expiring { get; } = new("expiry-watches", (options, r) =>
+        {
+            var healthy = Swarms.Healthy.Focus(options, r);
+            return healthy with
+            {
+                HasWatcher = true,
+                CountsExpirations = true,
+                AntiEntropyIntervalMs = 60, // A replica without this timer never ends an idle poll of its change log.
+                Keys = 2,
+                Operations = 60,
+                MeanCallIntervalMs = r.Pick(10, 30),
+                MaxTimeToLiveMs = 400,
+                Proposer = healthy.Proposer with { TombstonePurgeDelayMs = 1000 },
+            };
+        });
+
+    /// <summary>
     /// Gets the swarm in which the watcher often resumes on another node. Each key is written rarely, so
     /// that a later write does not hide a missed one.
     /// </summary>

@@ -69,6 +69,7 @@ internal static partial class Scripts
     // The owner's wall clock jumps forward during a lease, and then a node whose clock is also ahead becomes the owner.
     private static void LeaseAndAFastClock(Script s)
     {
+        s.Simulation.Keys[0] = new Key(LockNames.ToKey("a"u8));
         var lease = GetAndPut(101) with { ExpiresAt = Script.ClockSkew / 2, ExpiresFromNow = true, IsLease = true };
         s.Call(3, lease);
         s.DeliverAll();
