@@ -358,7 +358,13 @@ internal sealed class ClientNotifications(
             Enqueue(CreateWatchMessage(watchEvent), key.Length + (watchEvent.Entry?.StoredBytes.Length ?? 0));
         if (_channels.Count + _patterns.Count == 0)
             return;
-        var name = KeyEvents.GetName(watchEvent);
+        for (var i = 0; i < watchEvent.SkippedExpirations; i++)
+            PublishKeyEvent(prefix, key, KeyEvents.Expired);
+        PublishKeyEvent(prefix, key, KeyEvents.GetName(watchEvent));
+    }
+
+    private void PublishKeyEvent(string prefix, byte[] key, byte[] name)
+    {
         if (_channels.Count > 0)
         {
             foreach (var (channel, message) in GetPublications(key, name))

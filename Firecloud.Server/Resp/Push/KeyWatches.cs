@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
@@ -78,6 +79,12 @@ internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, Time
     private readonly UserPrefixQuota _quota = new(MaxPrefixes);
     private readonly Dictionary<string, UserFeed> _feedsByUser = [];
     private readonly CancellationTokenSource _stopping = new();
+
+    /// <summary>
+    /// Gets whether each user has enabled keyspace events with CONFIG SET. Only then do the user's new subscriptions to a pattern
+    /// such as * receive them, as in Redis.
+    /// </summary>
+    public ConcurrentDictionary<string, bool> AreEventsEnabledByUser { get; } = [];
 
     /// <summary>
     /// Returns a special prefix that matches only a stored key. Unlike a prefix watch, a watch on one key needs only the cell

@@ -17,8 +17,8 @@ internal static class PushCommands
     private const string KeySpace = ChannelNames.KeySpace;
     private const string KeyEvent = ChannelNames.KeyEvent;
     private const string PubSubDifferences =
-        "The keyspace notifications __keyspace@DB__:KEY and __keyevent@DB__:EVENT exist for the events `set`, `del`, `expired` and `evicted`, and they are always enabled, so a pattern such as `*` receives them too. Every change that leaves a value is "
-        + "reported as `set`. Rapid changes of a key may be merged into one message. If changes may have been missed, the node closes the connection. "
+        "The keyspace notifications __keyspace@DB__:KEY and __keyevent@DB__:EVENT exist for the events `set`, `del`, `expired` and `evicted`, and need no configuration. A pattern receives them if it contains `__key`, `__:`, `keyspace` or `keyevent`. Any other pattern, such as `*`, receives them only if its user has set `notify-keyspace-events` on this node before subscribing. Every change that leaves a value is "
+        + "reported as `set`. Rapid changes of a key may be merged into one message, except for expirations. If changes may have been missed, the node closes the connection. "
         + "Other channels that start with `__keyspace@`, `__keyevent@` or `__redis__:` are refused.";
     private const string NoPermission = "NOPERM This user may not access any of the keys that the subscription covers.";
 
@@ -107,7 +107,8 @@ internal static class PushCommands
         await call.RunStepsAsync(channels.TakeWhile(_ => invalid is null), canRefuse: false, channel =>
         {
             invalid = ValidateSubscription(call, channel, isPattern);
-            prefixes.Add(invalid is not null || call.Session.IsSentinel ? null : GetWatchedPrefix(channel, isPattern));
+            var mayWatch = invalid is null && !call.Session.IsSentinel && MayReceiveKeyEvents(call, channel, isPattern);
+            prefixes.Add(mayWatch ? GetWatchedPrefix(channel, isPattern) : null);
         });
         if (invalid is not null)
             return Fail(invalid);
@@ -134,7 +135,7 @@ internal static class PushCommands
             return error;
         if (call.Session.IsSentinel || channel.AsSpan().SequenceEqual(StackExchangeRules.CheckRequest.Channel))
             return null;
-        if (GetKeyPrefix(channel, isPattern) is { } prefix)
+        if (MayReceiveKeyEvents(call, channel, isPattern) && GetKeyPrefix(channel, isPattern) is { } prefix)
             return !isPattern && prefix.Length > 0 && !user.CanSeeKey(prefix) ? NoPermission : ValidatePrefix(call, prefix);
         var start = isPattern ? Glob.GetLiteralPrefix(channel) : channel;
         if (ChannelNames.IsReserved(start))
@@ -223,6 +224,12 @@ internal static class PushCommands
             ? $"ERR The prefix of {prefix.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.MaxKeyBytes} bytes."
         : call.Session.User?.CanSeeAnyKeyWithPrefix(prefix) != true ? NoPermission
         : null;
+
+    // Redis publishes no keyspace events by default, so a subscriber of all channels would mistake key names for messages.
+    private static bool MayReceiveKeyEvents(CommandCall call, byte[] channel, bool isPattern) =>
+        !isPattern
+        || KeyEvents.IsNamedBy(channel)
+        || call.Server.Watches.AreEventsEnabledByUser.GetValueOrDefault(call.Session.User!.Name);
 
     private static string? GetWatchedPrefix(byte[] channel, bool isPattern) =>
         GetKeyPrefix(channel, isPattern) is not { } prefix ? null

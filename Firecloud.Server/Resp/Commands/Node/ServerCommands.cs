@@ -20,6 +20,7 @@ internal static class ServerCommands
     public const string RedisVersion = "8.4.0";
 
     private const string Group = "server";
+    private const string KeyEventsParameter = "notify-keyspace-events";
     private const string SettingsAreFixed =
         "Settings cannot be changed at runtime. Edit the firecloud section of the node's HOCON configuration file and restart the node.";
 
@@ -40,8 +41,10 @@ internal static class ServerCommands
                 + "Every node reports the role `master`, because "
                 + "every node accepts writes, except on the [Redis Cluster listener](redis-protocol.md#redis-cluster) and "
                 + "to StackExchange.Redis during a [switchover](../internals/protocol.md#switchover). "
-                + "All keys count as `db0`, unless a user with read access names the section `keyspace`, which costs as much as DBSIZE. The counts are "
-                + "estimates during writes and shard moves. `avg_ttl` is always 0.",
+                + "The section `keyspace` costs as much as DBSIZE if a user with read access names it "
+                + "or `all`. Otherwise, it is empty while databases 1 to 15 have more than 1,000 keys. The counts are "
+                + "estimates during writes and shard moves, and `avg_ttl` is omitted if any key expires. "
+                + "A user with key prefixes receives no totals of the server.",
             Plan = RespInfo.Plan,
             RunsWhen = IsOutsideTransaction,
             Run = call => call.RunOnRangesAsync(RespInfo.RunAsync),
@@ -55,8 +58,9 @@ internal static class ServerCommands
             Summary = "Returns the Redis configuration parameters that client libraries commonly query.",
             Differences =
                 "REWRITE, RESETSTAT and most uses of SET are refused. Change settings in the node's HOCON configuration file. "
-                + "SET succeeds and changes nothing for `notify-keyspace-events` with classes that are always enabled (`K`, `E`, `g`, `$`, `x` and `A`), "
-                + "and for the following encoding thresholds, for which it ignores the value and GET always returns the default of Redis: "
+                + "SET accepts `notify-keyspace-events` with the classes `K`, `E`, `g`, `$`, `x`, `e` and `A`, which are always enabled. The value "
+                + "only decides whether the user's later subscriptions to a pattern such as `*` receive the events, until the node restarts. "
+                + "SET succeeds and changes nothing for the following encoding thresholds, for which it ignores the value and GET always returns the default of Redis: "
                 + $"{string.Join(", ", RedisEncodings.Thresholds.Select(threshold => $"`{threshold.Name}`"))}.",
             Plan = Config,
         },
@@ -124,18 +128,28 @@ internal static class ServerCommands
         if (call.Is(1, "GET") && call.Count > 2)
             return ConfigGet(call);
         if (call.Is(1, "SET") && call.Count > 2 && call.Count % 2 == 0)
-            return
-                call.Arguments.Skip(2).Chunk(2).Select(ValidateConfigSet).FirstOrDefault(error => error is not null)
-                    is { } refusal
-                ? Fail(refusal.Report(call))
-                : writer => writer.Ok();
+            return ConfigSet(call);
         return Subcommands.HandleUnmatched(call);
     }
 
-    // Returns the refusal of a CONFIG SET parameter and value, or null if they are accepted. Accepted values have no effect.
+    private static ResponseWriter ConfigSet(CommandCall call)
+    {
+        byte[][][] pairs = [.. call.Arguments.Skip(2).Chunk(2)];
+        if (pairs.Select(ValidateConfigSet).FirstOrDefault(error => error is not null) is { } refusal)
+            return Fail(refusal.Report(call));
+        var user = call.Session.User!.Name;
+        return writer =>
+        {
+            if (Array.FindLast(pairs, pair => CommandCall.Is(pair[0], KeyEventsParameter)) is { } events)
+                call.Server.Watches.AreEventsEnabledByUser[user] = KeyEvents.EnablesEvents(events[1]);
+            writer.Ok();
+        };
+    }
+
+    // Returns the refusal of a CONFIG SET parameter and value, or null if they are accepted.
     private static CommandRefusal? ValidateConfigSet(byte[][] pair) =>
         RedisEncodings.Thresholds.Any(threshold => CommandCall.Is(pair[0], threshold.Name)) ? null
-        : !CommandCall.Is(pair[0], "notify-keyspace-events") ? RefuseConfigSet(pair[0], SettingsAreFixed)
+        : !CommandCall.Is(pair[0], KeyEventsParameter) ? RefuseConfigSet(pair[0], SettingsAreFixed)
         : KeyEvents.AreClassesSupported(pair[1]) ? null
         : RefuseConfigSet(
             pair[0],
@@ -170,12 +184,12 @@ internal static class ServerCommands
     // Returns the Redis parameters that client libraries query. They are informational and do not affect Firecloud's behavior.
     private static IEnumerable<(string Name, string Value)> GetConfigParameters(ServerContext server, bool isCluster) =>
         [
-            ("appendonly", "yes"),
+            ("appendonly", server.Node.Settings.Storage.IsOnDisk ? "yes" : "no"),
             ("databases", isCluster ? "1" : $"{DatabaseKeys.Count}"),
             ("maxclients", FormatNumber(server.MaxClients)),
             ("maxmemory", FormatNumber(server.Node.Space.CapacityBytes)),
             ("maxmemory-policy", "noeviction"),
-            ("notify-keyspace-events", KeyEvents.Classes),
+            (KeyEventsParameter, KeyEvents.Classes),
             ("port", FormatNumber(server.Settings.Listen!.Port)),
             ("proto-max-bulk-len", FormatNumber(server.Settings.MaxQueryBytes)),
             ("replica-read-only", "no"),
