@@ -152,7 +152,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         var (boss, app) = (await ConnectAsync("boss"), await ConnectAsync("app"));
         Assert.Contains("blocked_clients:1", await boss.ExecuteAsync("INFO", "clients"), StringComparison.Ordinal);
         Assert.Contains("flags=b ", await boss.ExecuteAsync("CLIENT", "LIST"), StringComparison.Ordinal);
-        Assert.Contains("blocked_clients:0", await app.ExecuteAsync("INFO", "clients"), StringComparison.Ordinal);
+        Assert.DoesNotContain("blocked_clients", await app.ExecuteAsync("INFO", "clients"), StringComparison.Ordinal);
     }
 
     [Theory]

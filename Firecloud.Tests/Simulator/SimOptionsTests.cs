@@ -56,7 +56,7 @@ public sealed class SimOptionsTests
         AssertRestricted(options => options.Proposer.HedgeAfterMs);
         AssertRestricted(options => options.Proposer.ReclaimAfterGets);
         AssertRestricted(options => options.Proposer.MinDeltaCopyBytes);
-        AssertRestricted(options => options.Proposer.MaxBatches, "leases");
+        AssertRestricted(options => options.Proposer.MaxBatches, "leases", "sliding");
         AssertRestricted(options => options.Gateway.MaxBatches);
         AssertRestricted(options => options.Stream.SliceRecords);
         AssertRestricted(options => options.MinRecordsForRepairPass, "streams");
