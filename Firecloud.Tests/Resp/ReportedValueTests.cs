@@ -8,7 +8,7 @@ using Xunit;
 namespace Firecloud.Tests.Resp;
 
 /// <summary>Tests that the commands that describe keys and the server return true values, or omit or refuse them.</summary>
-public sealed class TrueAnswerTests
+public sealed class ReportedValueTests
 {
     [Fact]
     public async Task INFO_counts_each_key_in_its_own_database_or_omits_the_counts()
