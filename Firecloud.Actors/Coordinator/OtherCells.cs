@@ -16,6 +16,7 @@ namespace Firecloud.Actors.Coordinator;
 /// </summary>
 internal sealed class OtherCells
 {
+    private readonly PeerDirectory _peers;
     private readonly ActorSystem _system;
     private readonly IActorRef _self;
     private readonly RemoteActors _nodes;
@@ -27,6 +28,7 @@ internal sealed class OtherCells
     {
         _system = system;
         _self = self;
+        _peers = PeerDirectory.For(system);
         _codec = new Codec(Votes.MaxMembers, node.Configuration.Shards);
         _nodes = new RemoteActors(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Clients}");
         Links = new CellLinks(gateway, node.Settings.FrameSize, member => _nodes.IsLinkUp(member.Host, member.Port));
@@ -35,7 +37,7 @@ internal sealed class OtherCells
             var cells = Links.CreateView();
             supervisor.Tell(new OtherCellsChanged(cells), self);
             node.OtherCells = cells;
-            PeerDirectory.For(system).OtherCellMembers = Links.Addresses.ToHashSet();
+            _peers.OtherCellMembers = Links.Addresses.ToHashSet();
         };
     }
 
@@ -95,8 +97,8 @@ internal sealed class OtherCells
         Links.Flush(nowMs);
         foreach (var (member, message) in Links.Outbox)
         {
-            var bytes = _codec.EncodeToSpan(message, clusterId: 0);
-            new OutgoingFrame(bytes).SendTo(_nodes.Get(member.Host, member.Port), _self);
+            var receiver = _nodes.Get(member.Host, member.Port);
+            new OutgoingFrame(_codec.EncodeToSpan(message, clusterId: 0, _peers.GetVersion(receiver))).SendTo(receiver, _self);
         }
         Links.Outbox.Clear();
         while (Links.Unresponsive.TryDequeue(out var member))

@@ -52,6 +52,7 @@ using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport;
 using Firecloud.Transport.Dispatching;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
@@ -67,6 +68,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     // The tick interval of an idle replica. It equals the interval of the periodic checks for expired keys and free disk space.
     private const int IdleTickMs = SharedTimer.TickMs;
 
+    private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
     private readonly IOpenStore _store;
     private readonly Firecloud.Protocol.Replicas.Replica _replica;
     private readonly IActorRef _parent = Context.Parent;
@@ -158,6 +160,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         switch (message)
         {
             case ReplicaRequest local:
+                _replica.SetTime(_node.ClusterTime.EarliestMs);
                 _replica.OnRequest(local);
                 RecordUse(local);
                 break;
@@ -356,7 +359,10 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             ReplicaReceiver.Reconfigurator => peer.Master,
             _ => peer.Replica,
         };
-        return (recipient, outgoing.Member == _node.Self ? outgoing.Message : _node.Encode(outgoing.Message));
+        if (outgoing.Member == _node.Self)
+            return (recipient, outgoing.Message);
+        var maxVersion = outgoing.Message is ChangesResponse ? _peers.GetVersion(recipient) : byte.MaxValue;
+        return (recipient, _node.EncodeForVersion(outgoing.Message, maxVersion));
     }
 
     private (IActorRef Recipient, object Message) RouteNotification(object notification)

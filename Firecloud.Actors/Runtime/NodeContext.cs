@@ -395,13 +395,17 @@ internal sealed class NodeContext
 
     public Frame Encode(object message) => Encode(message, ClusterId);
 
+    /// <summary>Encodes a message without the optional fields that are newer than the given protocol version.</summary>
+    public Frame EncodeForVersion(object message, byte maxVersion) => Encode(message, ClusterId, maxVersion);
+
     /// <summary>
     /// Encodes a message without copying the bytes. The frame must be sent before this thread encodes another message.
     /// </summary>
-    public OutgoingFrame EncodeToSend(object message) => new(_codec.EncodeToSpan(message, ClusterId), MayBeOvertaken(message));
+    public OutgoingFrame EncodeToSend(object message, byte maxVersion = byte.MaxValue) =>
+        new(_codec.EncodeToSpan(message, ClusterId, maxVersion), MayBeOvertaken(message));
 
-    private Frame Encode(object message, ulong clusterId) =>
-        new(_codec.Encode(message, clusterId)) { MayBeOvertaken = MayBeOvertaken(message) };
+    private Frame Encode(object message, ulong clusterId, byte maxVersion = byte.MaxValue) =>
+        new(_codec.EncodeToSpan(message, clusterId, maxVersion).ToArray()) { MayBeOvertaken = MayBeOvertaken(message) };
 
     // Allow later frames to overtake the messages that can contain a large commit. Gateway requests can also contain one, but
     // must stay in order, because a coordinator drops a batch of requests that arrives out of order.

@@ -18,6 +18,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Watch;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
@@ -35,6 +36,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     private const int GetTimeoutMs = 3000;
 
     private readonly DenialAudit _denials = new(Context.System);
+    private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
     private readonly WatchHub _hub = new(
         node.Configuration,
         node.Self,
@@ -122,6 +124,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     {
         _hub.Flush(now);
         object? lastResponse = null;
+        byte lastVersion = 0;
         Frame? frame = null;
         foreach (var (replyTo, response) in _hub.Responses)
         {
@@ -131,10 +134,12 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             if (watcher.Credential is { IsRevoked: true })
                 continue;
             // Encode a response only once if consecutive watchers receive the same instance.
-            if (!ReferenceEquals(response, lastResponse))
+            var version = _peers.GetVersion(watcher.Actor);
+            if (!ReferenceEquals(response, lastResponse) || version != lastVersion)
             {
                 lastResponse = response;
-                frame = _node.Encode(response);
+                lastVersion = version;
+                frame = _node.EncodeForVersion(response, version);
             }
             watcher.Actor.Tell(frame!, Self);
         }

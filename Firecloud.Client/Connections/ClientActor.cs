@@ -46,6 +46,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MaxFlushDeferral = TimeSpan.FromMilliseconds(5);
 
+    private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
     private readonly SeedNodes _seeds;
     private readonly RemoteActors _remoteActors;
     private readonly Action<Membership> _publish;
@@ -329,14 +330,14 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _isIdle = isIdle;
         Timers.StartPeriodicTimer(Tick.Instance, Tick.Instance, isIdle ? IdleTickInterval : TickInterval);
         if (_ownsSystem)
-            PeerDirectory.For(Context.System).IsIdle = isIdle;
+            _peers.IsIdle = isIdle;
     }
 
     private void OnTick()
     {
         var now = NowMs;
         DetectIdleness(now);
-        _gateway?.TimeoutMultiplier = PeerDirectory.For(Context.System).TimeoutMultiplier;
+        _gateway?.TimeoutMultiplier = _peers.TimeoutMultiplier;
         _gateway?.OnTick(now);
         _links?.OnTick(now);
         if (now < _nextDiscoveryMs)
@@ -380,8 +381,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private void Send(Member node, object message)
     {
         var clusterId = message is not ConfigurationRequest && _links!.IsHome(node) ? _seeds.ClusterId : 0;
-        var bytes = _codec.EncodeToSpan(message, clusterId);
-        new OutgoingFrame(bytes).SendTo(_remoteActors.Get(node.Host, node.Port), Self);
+        var receiver = _remoteActors.Get(node.Host, node.Port);
+        new OutgoingFrame(_codec.EncodeToSpan(message, clusterId, _peers.GetVersion(receiver))).SendTo(receiver, Self);
     }
 
     private void ScheduleHedgeCheck()

@@ -61,8 +61,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     /// </summary>
     /// <param name="message">The message to encode.</param>
     /// <param name="clusterId">The sender's cluster ID, or 0.</param>
+    /// <param name="maxVersion">The receiver's protocol version. The optional fields of later versions are omitted.</param>
     /// <inheritdoc cref="Encode" path="/exception"/>
-    public ReadOnlySpan<byte> EncodeToSpan(object message, ulong clusterId)
+    public ReadOnlySpan<byte> EncodeToSpan(object message, ulong clusterId, byte maxVersion = byte.MaxValue)
     {
         var writer = _cachedWriter;
         _cachedWriter = null; // A nested call to the encoder must not use the same writer.
@@ -70,6 +71,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             writer = new ByteWriter(memberCount, shardCount);
         writer.Reset();
         writer.AllowsForeignBallots = AllowsForeignBallots;
+        writer.MaxVersion = maxVersion;
         Write(writer, message, clusterId);
         if (writer.Capacity <= MaxCachedWriterBytes)
             _cachedWriter = writer;

@@ -169,6 +169,12 @@ internal sealed class PeerDirectory
         }
     }
 
+    /// <summary>Returns the protocol version of an actor's process, or the oldest supported one if it has no session.</summary>
+    public byte GetVersion(IActorRef actor) =>
+        actor.Path.Address.HasLocalScope ? VersionRange.Supported.Max
+        : Find(actor.Path.Address) is { } peer ? peer.Version
+        : VersionRange.Supported.Min;
+
     /// <summary>Returns true if all connected members, including those of other cells, support a protocol version.</summary>
     public bool DoMembersSupport(byte version)
     {

@@ -32,6 +32,9 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
 
     public int Length { get; private set; }
 
+    /// <summary>Gets or sets the protocol version of the receiver, which cannot read the fields of later versions.</summary>
+    public byte MaxVersion { get; set; } = byte.MaxValue;
+
     public byte[] ToArray() => WrittenSpan.ToArray();
 
     /// <summary>
