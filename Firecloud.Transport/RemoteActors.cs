@@ -53,6 +53,13 @@ internal sealed class RemoteActors(ActorSystem system, string remoteSystemName, 
     /// <summary>Returns true if the transport can currently reach a node.</summary>
     public bool IsLinkUp(string host, int port) => PeerDirectory.For(system).IsReachable(Get(host, port).Path.Address);
 
+    /// <inheritdoc cref="FrameRef.IsCongested"/>
+    public bool IsCongested(string host, int port) => Get(host, port) is FrameRef { IsCongested: true };
+
+    /// <summary>Returns the stream offset of the message that is arriving from a node, or null if there is none.</summary>
+    public long? GetIncomingOffset(string host, int port) =>
+        FrameFastPath.For(system).FindHandle(Get(host, port).Path.Address)?.IncomingOffset;
+
     /// <summary>
     /// Closes and re-establishes the session with a node. Use this method if the node is reachable but its actors do not respond.
     /// </summary>

@@ -55,6 +55,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly ulong _clientId = RandomId.Next();
     private readonly RequestReporter _reporter;
     private readonly DeferredFlush _deferredFlush = new(Context.Self, Workers.Of(Context.System.Scheduler));
+    private readonly LinkCongestion _congestion;
     private readonly bool _ownsSystem;
     private Gateway? _gateway;
     private CellLinks? _links;
@@ -80,6 +81,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _log = new ClientLog(options.LoggerFactory);
         _limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
         _remoteActors = new RemoteActors(Context.System, options.NodeSystemName, $"user/{ActorNames.Node}/{ActorNames.Clients}");
+        _congestion = new LinkCongestion(_remoteActors, _limits.AttemptTimeoutMs);
         _seeds = new SeedNodes(Context.System, seeds, _log);
         _reporter = new RequestReporter(Send);
     }
@@ -337,6 +339,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         var now = NowMs;
         DetectIdleness(now);
         _gateway?.TimeoutMultiplier = PeerDirectory.For(Context.System).TimeoutMultiplier;
+        foreach (var link in _links?.Live ?? [])
+            link.Route.Congested = _congestion.Sample(link, now);
         _gateway?.OnTick(now);
         _links?.OnTick(now);
         if (now < _nextDiscoveryMs)

@@ -219,6 +219,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         foreach (var link in _links)
         {
             link.View.OnTick(nowMs, HeartbeatIntervalMs, gateway.TimeoutMultiplier);
+            link.View.OnCongested(link.Route.Congested, nowMs);
             foreach (var member in link.View.TakeUnresponsive(nowMs))
                 Unresponsive.Enqueue(link.Members[member]);
             UpdateRoute(link);

@@ -71,6 +71,16 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     public void OnRequestSent(int member, long nowMs) =>
         _oldestPendingRequestMs[member] = Math.Min(_oldestPendingRequestMs[member], nowMs);
 
+    /// <summary>Restarts the response timeouts of the members whose requests may still be queued behind other data.</summary>
+    public void OnCongested(MemberSet members, long nowMs)
+    {
+        foreach (var member in members)
+        {
+            if (_oldestPendingRequestMs[member] != NoPendingRequest)
+                _oldestPendingRequestMs[member] = nowMs;
+        }
+    }
+
     /// <summary>Records a response from a member, which proves that the link works in both directions.</summary>
     /// <returns>
     /// False if the response was ignored because the link is down. The caller must send another request when the link is up

@@ -41,6 +41,9 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     /// </summary>
     public MemberSet Responsive { get; private set; } = configuration.Votes.AllMembers;
 
+    /// <summary>Gets or sets the members whose replies are delayed by a full link.</summary>
+    public MemberSet Congested { get; set; }
+
     /// <summary>Gets or sets the time at which the reachable members last stopped forming a quorum, in milliseconds.</summary>
     public long? QuorumLostMs { get; set; }
 

@@ -87,7 +87,11 @@ internal sealed class Gateway
     public int TimeoutMultiplier { get; set; } = 1;
 
     /// <summary>Gets or sets the members of the home cell whose replies are delayed by a full link.</summary>
-    public MemberSet CongestedMembers { get; set; }
+    public MemberSet CongestedMembers
+    {
+        get => _home.Congested;
+        set => _home.Congested = value;
+    }
 
     /// <summary>Gets or sets a predicate that returns true if a write must wait until cache eviction frees space.</summary>
     public Func<PendingRequest, bool>? AwaitsEviction { get; set; }
@@ -340,7 +344,7 @@ internal sealed class Gateway
         var assumedMs = TimeoutMultiplier * SizeLimits.EstimateTransferMs(pending.Operation.SizeInBytes);
         var transferMs = Math.Max(assumedMs, pending.Window.Scheduler.EstimateMs(pending));
         return _nowMs - pending.RetryAtMs < transferMs
-            || (pending.Route == _home && CongestedMembers.Contains(pending.Target))
+            || pending.Route.Congested.Contains(pending.Target)
             || pending.Route.HasCompletedEarlierWrite(pending, sinceMs: _nowMs - _limits.AttemptTimeoutMs);
     }
 

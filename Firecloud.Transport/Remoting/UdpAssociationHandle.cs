@@ -141,6 +141,9 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <summary>Gets <see cref="SendDelayUs"/> without the large frames that later frames overtake.</summary>
     public long ForegroundDelayUs => _association.Session.EstimateSendDelayUs(_association.Sender.ForegroundBytes);
 
+    /// <inheritdoc cref="StreamReceiver.IncomingOffset"/>
+    public long? IncomingOffset => _association.Receiver.IncomingOffset;
+
     /// <inheritdoc cref="StreamSender.HasBackground"/>
     public bool HasBackground => _association.Sender.HasBackground;
 

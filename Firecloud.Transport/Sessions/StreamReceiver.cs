@@ -53,6 +53,9 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     /// <summary>Gets the next expected stream offset. All earlier bytes have been processed.</summary>
     public long NextOffset { get; private set; }
 
+    /// <summary>Gets the offset of the message that has arrived in part, or null. Any thread may read this hint.</summary>
+    public long? IncomingOffset => _filled is >= 0 and var filled ? NextOffset - filled : null;
+
     private bool AcceptsFragments { get; init; } = true;
 
     private StreamReceiver Background =>

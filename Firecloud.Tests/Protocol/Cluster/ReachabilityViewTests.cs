@@ -140,6 +140,17 @@ public class ReachabilityViewTests
     }
 
     [Fact]
+    public void Response_timeout_starts_when_the_congestion_of_the_link_ends()
+    {
+        _client.SetLinkState(1, true);
+        _client.SetLinkState(2, true);
+        _client.OnRequestSent(1, 0);
+        _client.OnCongested([1, 2], 5000);
+        Assert.Equal(MemberSet.Empty, _client.TakeUnresponsive(5000 + TimeoutMs - 1));
+        Assert.Equal(MemberSet.Of(1), _client.TakeUnresponsive(5000 + TimeoutMs));
+    }
+
+    [Fact]
     public void Two_peers_use_different_timeouts_so_that_they_do_not_reset_their_session_simultaneously()
     {
         var other = new ReachabilityView(memberCount: 4, self: 2, TimeoutMs);
