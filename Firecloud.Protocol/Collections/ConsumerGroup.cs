@@ -124,7 +124,13 @@ internal sealed class ConsumerGroup(StreamTree stream, StreamGroup state)
         var entries = stream.Find(pending.Select(each => each.Id));
         var delivered = pending
             .Where(each => entries.ContainsKey(each.Id))
-            .Select(each => each with { DeliveredAtMs = nowMs, DeliveryCount = each.DeliveryCount + 1 });
+            .Select(each =>
+                each with
+                {
+                    DeliveredAtMs = nowMs,
+                    DeliveryCount = StreamPendingEntry.AddDeliveries(each.DeliveryCount, 1),
+                }
+            );
         if (entries.Count > 0)
             Assign(consumer, nowMs, [.. delivered]);
         else

@@ -34,7 +34,7 @@ internal sealed record StreamClaim(byte[] Consumer, long MinIdleMs)
             var isPending = pending.TryGetValue(id, out var previous);
             if (isPending ? previous.GetIdleMs(nowMs) < MinIdleMs : !IsForced)
                 continue;
-            var count = (isPending ? previous.DeliveryCount : 1) + (ReturnsOnlyIds ? 0 : 1);
+            var count = StreamPendingEntry.AddDeliveries(isPending ? previous.DeliveryCount : 1, ReturnsOnlyIds ? 0 : 1);
             pending[id] = new(group.State.Name, id, Consumer, deliveredAtMs, DeliveryCount < 0 ? count : DeliveryCount);
             claimed.Add(entries[id]);
         }

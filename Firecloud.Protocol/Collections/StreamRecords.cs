@@ -148,6 +148,9 @@ internal readonly record struct StreamPendingEntry(
     long DeliveryCount
 )
 {
+    /// <summary>Raises a delivery count up to its maximum, with which Redis marks an entry that has failed permanently.</summary>
+    public static long AddDeliveries(long count, int added) => Math.Min(count, long.MaxValue - added) + added;
+
     public long GetIdleMs(long nowMs) => Math.Max(0, nowMs - DeliveredAtMs);
 
     public static byte[] GetKey(byte[] group, StreamId id) => id.ToKey(StreamRecords.GetPrefix(StreamTag.Pending, group));
