@@ -32,6 +32,7 @@ internal enum Needs
     Promtool,
     Python,
     PythonRedis,
+    RecentRedis,
     Redis,
     Restic,
     SeaweedFs,
@@ -66,6 +67,9 @@ internal static class Prerequisites
 
     /// <summary>The path of the Python interpreter that <c>scripts/test.sh</c> installs with packages from conda-forge.</summary>
     public static readonly string CondaPython = Path.Combine(Command.Root, ".firecloud/python/bin/python");
+
+    /// <summary>The path of Redis 8.8 or later, which <c>scripts/test.sh</c> installs from conda-forge.</summary>
+    public static readonly string RecentRedis = Path.Combine(Command.Root, ".firecloud/redis/bin/redis-server");
 
     /// <summary>The directory of the client scripts and their npm packages.</summary>
     public static readonly string ClientsDirectory = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
@@ -103,6 +107,9 @@ internal static class Prerequisites
             Needs.Promtool => Find("promtool"),
             Needs.Python => Find("python3"),
             Needs.PythonRedis => Find("python3") ?? Run(SystemPython, "-I", "-c", "import redis"),
+            Needs.RecentRedis => File.Exists(RecentRedis)
+                ? null
+                : "Redis 8.8 is missing. Run `scripts/test.sh --soak --install`.",
             Needs.Redis => Find("redis-server", "redis-cli", "redis-benchmark"),
             Needs.Script => CheckLinux() ?? Find("script"),
             Needs.Setsid => Find("setsid"),

@@ -177,6 +177,12 @@ install_python_packages() {
     install_from_conda "$prefix" "${packages[@]}"
 }
 
+# Debian's Redis lacks the newer kinds of state that an import must handle.
+install_recent_redis() {
+    local prefix="$root/.firecloud/redis"
+    [[ -x "$prefix/bin/redis-server" ]] || install_from_conda "$prefix" "redis-server>=8.8"
+}
+
 # The C library is not part of the solution, so the solution build does not download its compiler.
 restore_native_compiler() {
     dotnet restore integrations/lib739kv/lib739kv.csproj -v q --nologo < /dev/null > "$results/restore" 2>&1 && return
@@ -281,6 +287,7 @@ if [[ -n "$install" ]]; then
     install_packages
     install_conda_tools
     if [[ "$suite" == soak ]]; then install_python_packages; fi
+    if [[ "$suite" == soak ]]; then install_recent_redis; fi
 fi &
 installer=$!
 step "Build"

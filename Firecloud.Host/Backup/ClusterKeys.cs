@@ -59,6 +59,18 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
         }
     }
 
+    /// <summary>Returns the current version of each of the given keys, which is none if the key does not exist.</summary>
+    public async IAsyncEnumerable<(Key Key, RecordVersion Version)> ReadVersionsAsync(IEnumerable<Key> keys)
+    {
+        var reader = new ChunkReader(client, stop);
+        foreach (var batch in keys.Chunk(MaxGetsInFlight))
+        {
+            var records = await Task.WhenAll(batch.Select(reader.GetAsync)).ConfigureAwait(false);
+            for (var i = 0; i < batch.Length; i++)
+                yield return (batch[i], records[i]?.Version ?? RecordVersion.None);
+        }
+    }
+
     /// <summary>Enumerates one record for each key. That of a large collection holds only its B-tree root.</summary>
     public IAsyncEnumerable<BackupRecord> ScanAsync(bool withValues) =>
         Prefixes

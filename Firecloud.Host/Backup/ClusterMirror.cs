@@ -11,8 +11,8 @@ internal sealed class ForeignWriteException(Key key)
     : Exception($"Another client has written the key {Escaping.Word(DatabaseKeys.ToName(key.Bytes))} in Firecloud.");
 
 /// <summary>
-/// Remembers the version and the summary of each key in a cluster, and replaces a key only if it still has that version. It
-/// therefore never undoes the write of another client, and throws <see cref="ForeignWriteException"/> instead.
+/// Remembers the version and the summary of each copied key in a cluster, and replaces a key only if it still has that version.
+/// It therefore never undoes the write of another client, and throws <see cref="ForeignWriteException"/> instead.
 /// </summary>
 internal sealed class ClusterMirror
 {
@@ -21,12 +21,23 @@ internal sealed class ClusterMirror
     private readonly Dictionary<Key, (RecordVersion Version, KeySummary Summary)> _copies = [];
     private readonly Dictionary<Key, RecordVersion> _expected = [];
     private readonly ConcurrentDictionary<Key, RecordVersion> _applied = [];
+    private readonly KeyNamespaces _namespaces = new();
     private readonly ClusterKeys _cluster;
+    private readonly ClusterChanges _changes;
+    private readonly CopiedKeys _copied;
     private readonly RecordLoader _loader;
 
-    public ClusterMirror(FirecloudClient client, ClusterKeys cluster, CancellationToken stop)
+    public ClusterMirror(
+        FirecloudClient client,
+        ClusterKeys cluster,
+        ClusterChanges changes,
+        CopiedKeys copied,
+        CancellationToken stop
+    )
     {
         _cluster = cluster;
+        _changes = changes;
+        _copied = copied;
         _loader = new RecordLoader(client, new ProgressStep("follow", null), stop)
         {
             GetExpectedVersion = key => _expected[new Key(key)],
@@ -42,25 +53,51 @@ internal sealed class ClusterMirror
     /// <summary>Returns true if the key can be absent without a deletion.</summary>
     public bool MayBeAbsent(Key key) => MayBeAbsent(Find(key));
 
-    /// <summary>Adopts the current keys of the cluster.</summary>
+    /// <summary>Adopts the keys of the cluster that have been copied. The changes must already be watched.</summary>
     public async Task LoadAsync(ProgressStep step)
     {
         await foreach (var state in KeyState.GroupAsync(_cluster.ReadAsync()).ConfigureAwait(false))
         {
-            Remember(state, state.Records[0].Version);
+            if (_copied.Contains(state.Key.Span))
+                Remember(state, state.Records[0].Version);
+            else
+                _namespaces.AddForeign(state.Key);
             step.Add(1, 0);
         }
         step.Complete();
     }
 
-    /// <summary>Reads the versions of all keys, and throws if another client has written any key.</summary>
+    /// <summary>Throws if the cluster has reported that another client has written a key of the source.</summary>
+    public async Task CheckReportsAsync()
+    {
+        if (await _changes.TakeGapAsync().ConfigureAwait(false))
+            await CheckAsync().ConfigureAwait(false);
+        // A report can describe an earlier write of this class, so only the current version is proof.
+        List<Key> suspects = [];
+        foreach (var (key, version, isDeleted) in _changes.Take())
+        {
+            var isSuspect = _copies.TryGetValue(key, out var copy)
+                ? version.IsNone || version > copy.Version
+                : !isDeleted && _namespaces.BelongsToSource(key);
+            if (isSuspect)
+                suspects.Add(key);
+        }
+        await foreach (var (key, version) in _cluster.ReadVersionsAsync(suspects).ConfigureAwait(false))
+        {
+            if (version.IsNone ? !MayBeAbsent(key) : version != GetVersion(key))
+                throw new ForeignWriteException(key);
+        }
+    }
+
+    /// <summary>Reads the versions of all keys, and throws if another client has written a key of the source.</summary>
     public async Task CheckAsync()
     {
         var unseen = _copies.Keys.ToHashSet();
         await foreach (var record in _cluster.ScanAsync(withValues: false).ConfigureAwait(false))
         {
             var key = new Key(record.Key);
-            if (record.Version != GetVersion(key))
+            var isGuarded = _copies.ContainsKey(key) || _namespaces.BelongsToSource(key);
+            if (isGuarded && record.Version != GetVersion(key))
                 throw new ForeignWriteException(key);
             unseen.Remove(key);
         }
@@ -73,6 +110,20 @@ internal sealed class ClusterMirror
 
     /// <summary>Writes or deletes distinct keys. No write has an unknown outcome when this method returns.</summary>
     public async Task ApplyAsync(IReadOnlyCollection<KeyState> changes)
+    {
+        await CheckReportsAsync().ConfigureAwait(false);
+        List<Key> created = [.. changes.Select(change => change.Key).Where(key => !_copies.ContainsKey(key))];
+        try
+        {
+            await WriteAsync(changes).ConfigureAwait(false);
+        }
+        finally
+        {
+            _copied.Append(created.Where(_copies.ContainsKey).Select(key => key.Bytes));
+        }
+    }
+
+    private async Task WriteAsync(IReadOnlyCollection<KeyState> changes)
     {
         _expected.Clear();
         foreach (var change in changes)
@@ -136,6 +187,7 @@ internal sealed class ClusterMirror
 
     private void Remember(KeyState state, RecordVersion version)
     {
+        _namespaces.AddCopied(state.Key);
         if (state.Summary is { } summary)
             _copies[state.Key] = (version, summary);
         else

@@ -29,7 +29,7 @@ internal static class FirecloudLines
     /// "type":"hash" and the object "fields" or "fieldsBase64" instead of a value. A set has "members", and a sorted set
     /// has "scores", in the same way. A list has "elements". A list or a large collection takes one line for up to 1,000
     /// elements, with their "offset" and the total "count". Unlike a backup, an export can contain a part of a transaction that
-    /// commits during the call.
+    /// commits during the call. The first and the last line are the <see cref="ExportMarkers"/>.
     /// </summary>
     /// <param name="client">
     /// A client that is connected to the cluster. If the cluster uses secrets, the client must be configured with the members'
@@ -54,6 +54,7 @@ internal static class FirecloudLines
         var step = new ProgressStep("export", progress) { GetFraction = () => scan.Fraction };
         var count = await WriteAllAsync(client, records, output, step, cancellationToken).ConfigureAwait(false);
         await before.ThrowIfRecreatedAsync(client, "export", cancellationToken).ConfigureAwait(false);
+        await WriteMarkerAsync(output, ExportMarkers.End, cancellationToken).ConfigureAwait(false);
         return count;
     }
 
@@ -96,7 +97,9 @@ internal static class FirecloudLines
                 .CountForProgressAsync(client.Operations, ranges, progress, cancellationToken)
                 .ConfigureAwait(false);
             var step = new ProgressStep("export", progress) { Total = total };
-            return await WriteAllAsync(client, records, output, step, cancellationToken).ConfigureAwait(false);
+            var count = await WriteAllAsync(client, records, output, step, cancellationToken).ConfigureAwait(false);
+            await WriteMarkerAsync(output, ExportMarkers.End, cancellationToken).ConfigureAwait(false);
+            return count;
         }
     }
 
@@ -118,6 +121,7 @@ internal static class FirecloudLines
         {
             await WriteAllAsync(client, chunks, output, new ProgressStep("export", null), cancellationToken)
                 .ConfigureAwait(false);
+            await WriteMarkerAsync(output, ExportMarkers.End, cancellationToken).ConfigureAwait(false);
             return counts;
         }
         catch (MalformedBytesException e)
@@ -126,6 +130,13 @@ internal static class FirecloudLines
         }
     }
 
+    private static async Task WriteMarkerAsync(Stream output, ReadOnlyMemory<byte> marker, CancellationToken cancellationToken)
+    {
+        await output.WriteAsync(marker, cancellationToken).ConfigureAwait(false);
+        await output.FlushAsync(cancellationToken).ConfigureAwait(false);
+    }
+
+    // Writes everything but the end marker, which must follow the caller's last check.
     private static async Task<long> WriteAllAsync(
         FirecloudClient client,
         IAsyncEnumerable<BackupRecord> source,
@@ -134,6 +145,7 @@ internal static class FirecloudLines
         CancellationToken cancellationToken
     )
     {
+        await WriteMarkerAsync(output, ExportMarkers.Begin, cancellationToken).ConfigureAwait(false);
         using var lines = new MemoryStream();
         await foreach (var record in new ChunkReader(client, cancellationToken).ExpandAsync(source).ConfigureAwait(false))
         {
@@ -143,7 +155,6 @@ internal static class FirecloudLines
             step.Add(record.KeyCount, record.Size);
         }
         await WriteLinesAsync().ConfigureAwait(false);
-        await output.FlushAsync(cancellationToken).ConfigureAwait(false);
         return step.Complete();
 
         async Task WriteLinesAsync()
@@ -195,7 +206,12 @@ internal static class FirecloudLines
         }
         catch (JsonException e)
         {
-            throw new ImportLineException(lineNumber, $"The line is not valid JSON: {e.Message}");
+            // The position in the parser's message counts the lines of its own input.
+            var reason = e.Message.Split(" LineNumber:")[0];
+            throw new ImportLineException(
+                lineNumber,
+                $"The line is not valid JSON at byte {e.BytePositionInLine + 1}: {reason} Each line must be one complete object."
+            );
         }
         // The parser validates a string only when it is read.
         catch (InvalidOperationException)

@@ -25,8 +25,7 @@ internal readonly record struct KeySummary(UInt128 Digest, long ExpiresAt, long 
 
     public byte[] Encode() => MemoryMarshal.AsBytes<KeySummary>([this]).ToArray();
 
-    // A key with a lease always counts as live, because an import restarts the lease.
-    public bool IsLive(long nowMs) => ExpiresAt == 0 || ExpiresAt > nowMs || LeaseMs > 0;
+    public bool IsLive(long nowMs) => ExpiresAt == 0 || ExpiresAt > nowMs;
 
     /// <summary>Describes how the key differs in the target, or returns null if it is equal.</summary>
     public string? Compare(KeySummary target) =>

@@ -2,13 +2,16 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Backup;
 
-/// <summary>Reads the format of <see cref="FirecloudLines"/>. A seekable stream can be read repeatedly.</summary>
+/// <summary>Reads the format of <see cref="FirecloudLines"/>.</summary>
 /// <param name="input">The lines.</param>
 /// <param name="limits">The size limits of the cluster.</param>
 /// <param name="stop">A token that cancels the reads.</param>
 internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationToken stop) : ITransferSource
 {
-    private readonly long _start = input.CanSeek ? input.Position : 0;
+    // As milliseconds, these times are before 1974. As seconds, they are after 2001.
+    private const long MinTimeInSeconds = 1_000_000_000;
+    private const long MaxTimeInSeconds = 100_000_000_000;
+
     private readonly HashSet<int> _databases = [];
 
     /// <summary>Gets the bytes that are prepended to each key.</summary>
@@ -28,18 +31,23 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
 
     public async IAsyncEnumerable<SourceRecord> ReadAsync()
     {
-        if (input.CanSeek)
-            input.Position = _start;
         // JSON escaping expands one byte to at most six characters, which bounds the length of a valid line.
-        var lines = new LineReader(input, 6 * (limits.MaxKeyBytes + Math.Max(limits.MaxValueBytes, Chunks.MaxBytes)) + 4096);
+        using var lines = new LineReader(
+            input,
+            6 * (limits.MaxKeyBytes + Math.Max(limits.MaxValueBytes, Chunks.MaxBytes)) + 4096
+        );
         var chunks = new ChunkValidator();
+        var markers = new ExportMarkers();
         while (await lines.ReadLineAsync(stop).ConfigureAwait(false) is { } line)
         {
-            // Skip the UTF-8 byte order mark that some Windows editors write at the start of a file.
-            var text = lines.LineNumber == 1 && line.Span.StartsWith("\uFEFF"u8) ? line["\uFEFF"u8.Length..] : line;
-            if (text.Span.Trim(" \t\r"u8).IsEmpty)
+            if (line.Span.Trim(" \t"u8).IsEmpty || markers.TryRead(line.Span, lines.LineNumber))
                 continue;
-            var record = FirecloudLines.Read(text, lines.LineNumber);
+            var record = FirecloudLines.Read(line, lines.LineNumber);
+            if (record.ExpiresAt is >= MinTimeInSeconds and < MaxTimeInSeconds)
+                throw new ImportLineException(
+                    lines.LineNumber,
+                    $"\"expiresAtMs\" is {record.ExpiresAt}, which looks like a time in seconds. Specify milliseconds."
+                );
             _databases.Add(DatabaseKeys.GetNumber(record.Key));
             record = record.PrependToName(Prefix);
             var limitError = IsCompared ? null : limits.ValidateStored(record.Key, Chunks.GetLimitedBytes(record));
@@ -47,6 +55,11 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
                 throw new ImportLineException(lines.LineNumber, error);
             yield return new SourceRecord(record);
         }
+        if (markers.EndError is { } interrupted)
+            throw new ImportLineException(lines.LineNumber, interrupted);
+        // An export that cannot connect prints nothing. An empty file can be the export of an empty cluster of version 1.2.
+        if (lines.LineNumber == 0 && !input.CanSeek)
+            throw new BackupFileException("The input is empty. Check the command that produces it.");
         if (chunks.EndError is { } incomplete)
             throw new ImportLineException(lines.LineNumber, $"{incomplete} The input may be truncated.");
     }

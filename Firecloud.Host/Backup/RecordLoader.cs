@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Diagnostics.CodeAnalysis;
 using System.Text;
 using System.Text.Unicode;
@@ -18,12 +19,20 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
 {
     private const int AttemptTimeoutMs = 10_000;
 
+    // The timeout of an attempt also covers the transfer of its values at 128 kbit/s, up to the limit of the client.
+    private const int MinBytesPerMs = 16;
+    private const int MaxAttemptTimeoutMs = 600_000;
+
+    // A commit cannot be canceled.
+    private const int MaxCommitTimeoutMs = 60_000;
+
     // A B-tree of up to this many pages is written while its key is locked. Larger trees are instead protected by pausing the
     // shard's garbage collection.
     private const int MaxLockedPages = 64;
 
     // The backup registration that pauses garbage collection in each shard, or null if the client lacks admin rights.
     private readonly Dictionary<int, BackupRegistration?> _registrationsByShard = [];
+    private readonly ConcurrentDictionary<Key, bool> _unknownKeys = [];
     private ClusterView? _cluster;
 
     /// <summary>
@@ -79,6 +88,8 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         Operation CreateDelete(byte[] key) =>
             GetExpectedVersion is null ? delete : Operation.CompareAndSet(GetExpectedVersion(key), null);
     }
+
+    private static int GetTimeoutMs(long bytes) => (int)Math.Min(AttemptTimeoutMs + (bytes / MinBytesPerMs), MaxAttemptTimeoutMs);
 
     private static string Quote(ReadOnlySpan<byte> key) =>
         Utf8.IsValid(key) ? $"\"{Encoding.UTF8.GetString(key)}\"" : Convert.ToHexString(key);
@@ -178,20 +189,35 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
                 )
             )
             .ToList();
-        var sent = await client.RunAsync(puts, TimeSpan.FromMilliseconds(AttemptTimeoutMs), stop).ConfigureAwait(false);
+        var timeout = TimeSpan.FromMilliseconds(GetTimeoutMs(puts.Sum(put => (long)put.Operation.SizeInBytes)));
+        var sent = await client.RunAsync(puts, timeout, stop).ConfigureAwait(false);
         var results = new OperationResult[writes.Count];
         var next = 0;
         for (var i = 0; i < results.Length; i++)
         {
             results[i] = commits[i] is { } commit ? await commit.ConfigureAwait(false) : sent[next++];
+            if (results[i].Kind == ResultKind.Unknown)
+                _unknownKeys[new Key(writes[i].Key.Bytes)] = true;
             if (results[i] is { Kind: ResultKind.Done, Outcome: not Outcome.Applied })
-                OnKept?.Invoke(writes[i].Key.Bytes);
+                await ReportKeptAsync(new Key(writes[i].Key.Bytes), writes[i].Operation).ConfigureAwait(false);
             else if (results[i].Kind != ResultKind.Refused)
                 MayHaveWritten = true;
             if (results[i] is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
                 OnApplied?.Invoke(writes[i].Key.Bytes, results[i].Version);
         }
         return results;
+    }
+
+    // A condition also fails if an earlier attempt with an unknown outcome has stored the value.
+    private async Task ReportKeptAsync(Key key, Operation put)
+    {
+        if (OnKept is null)
+            return;
+        var stored = _unknownKeys.ContainsKey(key)
+            ? await new ChunkReader(client, stop).GetAsync(key).ConfigureAwait(false)
+            : null;
+        if (stored is null || stored.ValueKind != put.ValueKind || !stored.Value.AsSpan().SequenceEqual(put.Value))
+            OnKept(key.Bytes);
     }
 
     private async IAsyncEnumerable<(Key, Operation)> CreatePutsAsync(IAsyncEnumerable<BackupRecord> records)
@@ -282,8 +308,9 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         async Task<OperationResult> CommitAsync()
         {
             var priority = client.Transactions.CreatePriority();
+            var timeoutMs = Math.Min(GetTimeoutMs(builder.Bytes), MaxCommitTimeoutMs);
             var phases = registration is null
-                ? restore.CommitWithPages(put, builder.Pages, AttemptTimeoutMs, priority)
+                ? restore.CommitWithPages(put, builder.Pages, timeoutMs, priority)
                 : restore.CommitRegistered(put, registration.FirstEntry, AttemptTimeoutMs, priority);
             // The transaction is not cancellable, because a cancellation would leave its lock behind.
             await client.Transactions.RunAsync(phases, client.Operations.Flow, CancellationToken.None).ConfigureAwait(false);

@@ -13,18 +13,43 @@ namespace Firecloud.Host.Backup;
 /// <param name="stop">A token that cancels the transfer.</param>
 internal sealed class Transfer(ITransferSource source, ITransferTarget target, CancellationToken stop) : IDisposable
 {
+    /// <summary>The reason in the finding of an extra key that must not be deleted.</summary>
+    public const string ForeignReason = "The key is not known to come from this source.";
+
+    // Up to this many keys are read from the target one by one, because a scan could take much longer.
+    private const int MaxLookups = 10_000;
+
+    // The lookups in flight must fit through a slow link before their timeout. The source's values suggest their size.
+    private const int MaxLookupBytes = 256 << 10;
+
     private readonly Spool _records = new();
     private readonly Spool _findings = new();
     private readonly Spool _extraKeys = new();
     private readonly long[] _counts = new long[Enum.GetValues<KeyStatus>().Length];
+    private readonly Dictionary<Key, string> _misreads = [];
 
     // One bit per source key, which is set if the key must be written. Null if no comparison has run.
     private BitArray? _selected;
     private uint _highestEpoch;
     private long _totalBytes;
 
-    /// <summary>Gets the number of records that have been passed to the target.</summary>
-    public long WrittenRecords { get; private set; }
+    /// <summary>Gets the keys that earlier transfers have copied from the source, or null if that is not recorded.</summary>
+    public CopiedKeys? Copied { get; init; }
+
+    /// <summary>Gets the prefixes of the names of the extra keys that may be deleted although they were not copied.</summary>
+    public IReadOnlyList<byte[]> DeletablePrefixes { get; init; } = [];
+
+    /// <summary>Gets a value indicating whether the comparison must find the keys that only the target has.</summary>
+    public bool FindsExtraKeys { get; init; } = true;
+
+    /// <summary>Gets the number of records in the source.</summary>
+    public long SourceRecords { get; private set; }
+
+    /// <summary>Gets the number of extra keys that are never deleted, because they may belong to another application.</summary>
+    public long ForeignKeys { get; private set; }
+
+    /// <summary>Gets the number of the other extra keys.</summary>
+    public long DeletableKeys => Count(KeyStatus.Extra) - ForeignKeys;
 
     /// <summary>Gets the number of keys that the comparison has selected for writing.</summary>
     public long SelectedKeys => Count(KeyStatus.Missing) + (target.KeepsExistingKeys ? 0 : Count(KeyStatus.Different));
@@ -32,9 +57,9 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     /// <summary>Returns the number of keys for which the comparison had the given result.</summary>
     public long Count(KeyStatus status) => _counts[(int)status];
 
-    /// <summary>Validates the source without comparing it, so that invalid input fails before anything is written.</summary>
+    /// <summary>Buffers the source without comparing it, which selects all keys.</summary>
     public Task CheckAsync(IProgress<BulkProgress>? progress) =>
-        ReadAsync(source, "check", progress, each => Measure(each.Record));
+        ReadAsync(source, source.ReadAsync(), "check", progress, each => Buffer(each.Record, position: 0));
 
     /// <summary>Buffers the source, compares it with the target, and selects the keys to write.</summary>
     public async Task CompareAsync(SizeLimits limits, TimeProvider time, IProgress<BulkProgress>? progress)
@@ -45,12 +70,18 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         using var builder = new KeySummary.Builder();
         var position = 0;
         string? error = null;
-        await ReadAsync(source, "check", progress, AddSource).ConfigureAwait(false);
+        List<(Key Key, long Batch)>? lookups = FindsExtraKeys ? null : [];
+        await ReadAsync(source, source.ReadAsync(), "check", progress, AddSource).ConfigureAwait(false);
         _selected = new BitArray(position);
-        await ReadAsync(target, "compare", progress, AddTarget).ConfigureAwait(false);
+        var stored = lookups is null ? target.ReadAsync() : LookUpAsync(lookups);
+        await ReadAsync(target, stored, "compare", progress, AddTarget).ConfigureAwait(false);
+        foreach (var (key, reason) in source.Misreads.Concat(target.Misreads))
+            _misreads[key] = reason;
         foreach (var entry in unsupported.Read())
             Report(KeyStatus.Unsupported, entry.Key, Encoding.UTF8.GetString(entry.Value));
         Merge(sourceKeys, targetKeys, time.GetUtcNow().ToUnixTimeMilliseconds());
+        foreach (var (key, reason) in _misreads)
+            Report(KeyStatus.Different, key.Span, reason);
 
         KeySummary? Summarize(SourceRecord each)
         {
@@ -60,7 +91,6 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
 
         void AddSource(SourceRecord each)
         {
-            Measure(each.Record);
             Buffer(each.Record, position);
             if (Summarize(each) is not { } summary)
                 return;
@@ -68,7 +98,10 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
                 sourceKeys.Add(new TreeEntry(each.Record.Key, (summary with { Position = position }).Encode()));
             else
                 unsupported.Add(new TreeEntry(each.Record.Key, Encoding.UTF8.GetBytes(error)));
-            position++;
+            if (error is null)
+                lookups?.Add((new Key(each.Record.Key), _totalBytes / MaxLookupBytes));
+            if (++position > MaxLookups)
+                lookups = null;
         }
 
         void AddTarget(SourceRecord each)
@@ -89,11 +122,12 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         return target.CheckEpochAsync(_highestEpoch);
     }
 
-    /// <summary>Writes the keys that the comparison has selected, or all keys of the source if no comparison has run.</summary>
+    /// <summary>Writes the keys that <see cref="CompareAsync"/> or <see cref="CheckAsync"/> has selected.</summary>
     /// <exception cref="FirecloudException">A key could not be read or written.</exception>
     public async Task WriteAsync(string stepName, bool deletesExtraKeys, IProgress<BulkProgress>? progress)
     {
         CheckRights(deletesExtraKeys);
+        Copied?.Save();
         var bytes = 0L;
         var step = new ProgressStep(stepName, progress)
         {
@@ -103,10 +137,10 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         try
         {
             await target.RaiseEpochAsync(_highestEpoch).ConfigureAwait(false);
-            await target.WriteAsync(ReadAndRaiseEpochAsync(), step).ConfigureAwait(false);
+            await target.WriteAsync(ReadAndMeasure().ToAsyncEnumerable(), step).ConfigureAwait(false);
             if (!deletesExtraKeys)
                 return;
-            step = new ProgressStep("delete", progress) { Total = Count(KeyStatus.Extra) };
+            step = new ProgressStep("delete", progress) { Total = DeletableKeys };
             await target.DeleteAsync(_extraKeys.Read(), step).ConfigureAwait(false);
         }
         catch (FirecloudException e) when (target.MayHaveChanged && !e.IsOutcomeUnknown)
@@ -118,17 +152,10 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
             throw new FirecloudOutcomeUnknownException($"Reading the input failed: {e.Message}");
         }
 
-        async IAsyncEnumerable<BackupRecord> ReadAndRaiseEpochAsync()
+        IEnumerable<BackupRecord> ReadAndMeasure()
         {
-            var records = _selected is null ? source.ReadAsync().Select(each => each.Record) : ReadSelected().ToAsyncEnumerable();
-            await foreach (var record in records.ConfigureAwait(false))
+            foreach (var record in ReadSelected())
             {
-                if (record.Version.Ballot.Epoch > _highestEpoch)
-                {
-                    _highestEpoch = record.Version.Ballot.Epoch;
-                    await target.RaiseEpochAsync(_highestEpoch).ConfigureAwait(false);
-                }
-                WrittenRecords++;
                 bytes += record.Size;
                 yield return record;
             }
@@ -144,19 +171,20 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
 
     private void CheckRights(bool deletesExtraKeys)
     {
-        if (_selected is null || SelectedKeys > 0 || (deletesExtraKeys && Count(KeyStatus.Extra) > 0))
+        if (_selected is null || SelectedKeys > 0 || (deletesExtraKeys && DeletableKeys > 0))
             target.ThrowIfReadOnly();
     }
 
     private async Task ReadAsync(
         ITransferSource side,
+        IAsyncEnumerable<SourceRecord> records,
         string stepName,
         IProgress<BulkProgress>? progress,
         Action<SourceRecord> add
     )
     {
         var step = new ProgressStep(stepName, progress) { GetFraction = () => side.Fraction };
-        await foreach (var each in side.ReadAsync().ConfigureAwait(false))
+        await foreach (var each in records.ConfigureAwait(false))
         {
             stop.ThrowIfCancellationRequested();
             add(each);
@@ -165,11 +193,8 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         step.Complete();
     }
 
-    private void Measure(BackupRecord record)
-    {
-        _highestEpoch = Math.Max(_highestEpoch, record.Version.Ballot.Epoch);
-        _totalBytes += record.Size;
-    }
+    private IAsyncEnumerable<SourceRecord> LookUpAsync(List<(Key Key, long Batch)> lookups) =>
+        lookups.GroupBy(each => each.Batch, each => each.Key).ToAsyncEnumerable().SelectMany(keys => target.ReadAsync([.. keys]));
 
     private void Merge(EntrySorter sourceKeys, EntrySorter targetKeys, long nowMs)
     {
@@ -202,21 +227,37 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     {
         var isInTarget = inTarget?.IsLive(nowMs) == true;
         var difference = inSource is { } a && inTarget is { } b ? a.Compare(b) : "";
+        if (_misreads.Count > 0 && _misreads.Remove(new Key(key.ToArray()), out var misread))
+            difference ??= misread;
         if (difference is null)
         {
+            Copied?.Add(key);
             _counts[(int)KeyStatus.Equal]++;
         }
         else if (inSource is { } summary && summary.IsLive(nowMs))
         {
+            Copied?.Add(key);
             _selected![summary.Position] = !isInTarget || !target.KeepsExistingKeys;
             Report(isInTarget ? KeyStatus.Different : KeyStatus.Missing, key, isInTarget ? difference : "");
         }
         // Do not report an unsupported Redis key as extra. It could never be imported, so an export must not delete it.
         else if (isInTarget && inTarget is { IsUnsupported: false })
         {
-            _extraKeys.Write(key);
-            Report(KeyStatus.Extra, key, "");
+            ReportExtra(key.ToArray());
         }
+    }
+
+    private void ReportExtra(byte[] key)
+    {
+        var isCopy = Copied?.Contains(key) == true;
+        if (isCopy)
+            Copied!.Add(key);
+        var isDeletable = isCopy || DeletablePrefixes.Any(prefix => DatabaseKeys.TrimPrefix(key).StartsWith(prefix));
+        if (isDeletable)
+            _extraKeys.Write(key);
+        else
+            ForeignKeys++;
+        Report(KeyStatus.Extra, key, isDeletable ? "" : ForeignReason);
     }
 
     private void Report(KeyStatus status, ReadOnlySpan<byte> key, string reason)
@@ -229,6 +270,9 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
 
     private void Buffer(BackupRecord record, int position)
     {
+        _highestEpoch = Math.Max(_highestEpoch, record.Version.Ballot.Epoch);
+        _totalBytes += record.Size;
+        SourceRecords++;
         var header = new Header(record.ExpiresAt, record.LeaseMs, record.Offset, record.Count, position, record.ValueKind);
         _records.Write(MemoryMarshal.AsBytes<Header>([header]));
         _records.Write(record.Key);
@@ -241,7 +285,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         {
             stop.ThrowIfCancellationRequested();
             var header = MemoryMarshal.Read<Header>(parts[0]);
-            if (!_selected![header.Position])
+            if (_selected?[header.Position] == false)
                 continue;
             yield return new BackupRecord(parts[1], parts[2], RecordVersion.None, header.ExpiresAt)
             {

@@ -13,6 +13,9 @@ internal interface ITransferSource
     /// Enumerates all keys in any order, and throws if any cannot be read. If a key is repeated, its last value wins.
     /// </summary>
     IAsyncEnumerable<SourceRecord> ReadAsync();
+
+    /// <summary>Gets the keys that an independent check has found to be read incompletely, each with the reason.</summary>
+    IEnumerable<KeyValuePair<Key, string>> Misreads => [];
 }
 
 /// <summary>A store to which a <see cref="Transfer"/> writes.</summary>
@@ -26,6 +29,9 @@ internal interface ITransferTarget : ITransferSource
 
     /// <summary>Gets a value indicating whether the transfer may have written or deleted a key.</summary>
     bool MayHaveChanged { get; }
+
+    /// <summary>Enumerates at least those of the given keys that exist.</summary>
+    IAsyncEnumerable<SourceRecord> ReadAsync(IReadOnlyList<Key> keys) => ReadAsync();
 
     /// <summary>Throws if the client is known to have read-only access.</summary>
     void ThrowIfReadOnly() { }

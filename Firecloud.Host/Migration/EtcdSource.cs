@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Globalization;
 using System.IO.Pipelines;
+using System.Text;
 using System.Text.Json;
 using Firecloud.Host.Backup;
 using Firecloud.Protocol.Model;
@@ -31,18 +32,26 @@ internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken 
 
     public async IAsyncEnumerable<SourceRecord> ReadAsync()
     {
-        var pipe = PipeReader.Create(input, new StreamPipeReaderOptions(bufferSize: 1 << 20, leaveOpen: true));
+        using var text = new StreamReader(input, Encoding.UTF8, detectEncodingFromByteOrderMarks: true, 1 << 16, leaveOpen: true);
+        var pipe = new Pipe(new PipeOptions(pauseWriterThreshold: 0));
+        var block = new char[1 << 20];
         for (var read = default(ReadResult); !read.IsCompleted; )
         {
-            read = await pipe.ReadAsync(stop);
+            var length = await text.ReadBlockAsync(block, stop);
+            Encoding.UTF8.GetBytes(block.AsSpan(0, length), pipe.Writer);
+            if (length == 0)
+                await pipe.Writer.CompleteAsync();
+            else
+                await pipe.Writer.FlushAsync(stop);
+            read = await pipe.Reader.ReadAsync(stop);
             if (read.Buffer.Length > MaxTokenBytes)
                 throw CreateError($"A value has more than {MaxTokenBytes} characters.");
             List<SourceRecord> records = [];
-            pipe.AdvanceTo(Parse(read.Buffer, read.IsCompleted, records), read.Buffer.End);
+            pipe.Reader.AdvanceTo(Parse(read.Buffer, read.IsCompleted, records), read.Buffer.End);
             foreach (var record in records)
                 yield return record;
         }
-        await pipe.CompleteAsync();
+        await pipe.Reader.CompleteAsync();
         if (!_hasHeader)
             throw CreateError("It has no header.");
         if (_keys != _declaredKeys)
@@ -75,7 +84,10 @@ internal sealed class EtcdSource(Stream input, byte[] prefix, CancellationToken 
         catch (Exception e) when (e is JsonException or FormatException or InvalidOperationException or OverflowException)
         {
             // The parser's message can quote the rest of the buffer, including the values of other keys.
-            throw CreateError($"The JSON is invalid or truncated near byte {_parsedBytes + json.BytesConsumed}.");
+            throw CreateError(
+                $"The JSON is invalid or truncated near byte {_parsedBytes + json.BytesConsumed}, or the text is neither UTF-8 "
+                    + "nor UTF-16 with a byte order mark."
+            );
         }
         _state = json.CurrentState;
         _parsedBytes += json.BytesConsumed;

@@ -61,6 +61,34 @@ internal sealed class RedisChanges(RedisSession session) : IDisposable
         }
     }
 
+    /// <summary>
+    /// Returns the number of changes in all databases since the server last saved, or null if it does not report that number.
+    /// Expirations and evictions do not count.
+    /// </summary>
+    public async Task<long?> CountWritesAsync() =>
+        (await session.ReadInfoAsync("persistence")).TryGetValue("rdb_changes_since_last_save", out var count)
+            ? long.Parse(count, CultureInfo.InvariantCulture)
+            : null;
+
+    /// <summary>Observes keys in the given databases for a time, because a report of tracking lacks the database.</summary>
+    /// <returns>A description of a write that has happened or cannot be excluded, or null.</returns>
+    public async Task<string?> ObserveAsync(IEnumerable<int> databases, IReadOnlyCollection<Key> names, TimeSpan time)
+    {
+        try
+        {
+            return await _tracking!.IsWrittenAsync(databases, names, time)
+                ? "a key has been written without a lasting change"
+                : null;
+        }
+        catch (Exception e) when (e is IOException or NotSupportedException)
+        {
+            // The connection may be within a transaction.
+            _tracking!.Dispose();
+            _tracking = null;
+            return $"WATCH, MULTI and EXEC could not find out in which database ({e.Message})";
+        }
+    }
+
     public void Dispose() => _tracking?.Dispose();
 
     private static long GetField(string[] fields, string name) =>
@@ -76,8 +104,9 @@ internal sealed class RedisChanges(RedisSession session) : IDisposable
             Names.UnionWith(names);
             HasReplacedDatabase |= hasFlush;
         }
-        catch (IOException)
+        catch (IOException e)
         {
+            session.OnTrackingLost(e.Message);
             _tracking.Dispose();
             _tracking = null;
         }

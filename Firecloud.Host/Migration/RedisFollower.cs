@@ -55,6 +55,7 @@ internal sealed class RedisFollower(
     private readonly Stopwatch _sinceWrite = Stopwatch.StartNew();
     private long _caughtUpAt = Stopwatch.GetTimestamp();
     private bool _wasIdle;
+    private HashSet<Key>? _reportedNames; // The names that Redis has reported during a switch.
     private Key _lastWrite;
 
     public FollowerState State { get; private set; }
@@ -89,14 +90,35 @@ internal sealed class RedisFollower(
     /// <returns>A description of a write that happened during the call, or null if the cluster now equals Redis.</returns>
     public async Task<string?> FinishAsync()
     {
+        long? writesBefore = null;
+        long? writesAfter = null;
+        await RetryAsync(async () => writesBefore = await changes.CountWritesAsync());
         await RetryAsync(() => CatchUpAsync(isSwitching: true));
         var copied = CopiedChanges;
+        HashSet<Key> names = [];
+        _reportedNames = names;
         await Task.Delay(QuietTime, stop);
+        await RetryAsync(async () => writesAfter = await changes.CountWritesAsync());
         await RetryAsync(() => CatchUpAsync(isSwitching: true));
-        return changes.HasReplacedDatabase ? "a database has been flushed or swapped"
-            : CopiedChanges == copied ? null
-            : $"the key {Escaping.Word(DatabaseKeys.ToName(_lastWrite.Bytes))} has changed";
+        _reportedNames = null;
+        // A write may leave no difference, as when a worker takes a job immediately. A report alone may be an expiration.
+        var mayBeWritten = names.Count > 0 && (writesAfter is null || writesAfter != writesBefore);
+        if (DescribeChange(copied) is { } change)
+            return change;
+        if (!mayBeWritten)
+            return null;
+        if (writesAfter is not null && !redis.IsServerShared)
+            return $"it has reported a change of the key {Escaping.Word(names.First().Bytes)}";
+        if (await changes.ObserveAsync(redis.DatabaseNumbers, names, QuietTime).WaitAsync(stop) is { } write)
+            return write;
+        await RetryAsync(() => CatchUpAsync(isSwitching: true));
+        return DescribeChange(copied);
     }
+
+    private string? DescribeChange(long copiedBefore) =>
+        changes.HasReplacedDatabase ? "a database has been flushed or swapped"
+        : CopiedChanges == copiedBefore ? null
+        : $"the key {Escaping.Word(DatabaseKeys.ToName(_lastWrite.Bytes))} has changed";
 
     // Repeats an action for as long as it fails because Redis is unreachable.
     private async Task RetryAsync(Func<Task> action)
@@ -120,8 +142,10 @@ internal sealed class RedisFollower(
     private async Task CatchUpAsync(bool isSwitching)
     {
         var startedAt = Stopwatch.GetTimestamp();
+        await mirror.CheckReportsAsync();
         await changes.PollAsync();
         await redis.RefreshAsync();
+        _reportedNames?.UnionWith(changes.Names);
         var keys = redis.GetKeys(changes.Names);
         if (changes.HasReplacedDatabase)
         {

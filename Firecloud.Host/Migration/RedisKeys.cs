@@ -16,6 +16,7 @@ internal sealed class RedisKeys : ITransferTarget
     private readonly SizeLimits _limits;
     private readonly List<Task> _pending = [];
     private readonly HashSet<int> _checkedDatabases = [0];
+    private readonly Dictionary<Key, string> _misreads = [];
     private readonly bool _skipsEmptyDatabases; // A server may have fewer databases than Firecloud.
     private long _pendingBytes;
     private long _keysRead;
@@ -33,6 +34,25 @@ internal sealed class RedisKeys : ITransferTarget
 
     public bool IsTarget { get; init; }
 
+    /// <summary>Gets a value indicating whether a read of all keys is checked with <see cref="RedisCounts"/>.</summary>
+    public bool ChecksCounts { get; init; }
+
+    public IEnumerable<KeyValuePair<Key, string>> Misreads => _misreads;
+
+    /// <summary>Gets a text that identifies this run of the server and the selected databases.</summary>
+    /// <remarks>The address is unsuitable, because a tunnel or a temporary server gives it to one source after another.</remarks>
+    public string Identity =>
+        $"{_session.RunId ?? $"{Guid.NewGuid()}"} "
+        + string.Join(
+            ' ',
+            _databases.Select(each => $"{each.Number}={Convert.ToHexString(each.Prefix)}").Order(StringComparer.Ordinal)
+        );
+
+    /// <summary>Gets a value indicating whether a database that is not selected has had keys.</summary>
+    public bool IsServerShared => _session.KeyCounts.Keys.Except(_databases.Select(database => database.Number)).Any();
+
+    public IEnumerable<int> DatabaseNumbers => UsedDatabases.Select(database => database.Number);
+
     public bool MayHaveChanged => Interlocked.Read(ref _possibleChanges) > 0;
 
     public byte[][] Prefixes => Array.ConvertAll(_databases, database => database.Prefix);
@@ -47,7 +67,7 @@ internal sealed class RedisKeys : ITransferTarget
 
     public async IAsyncEnumerable<SourceRecord> ReadAsync()
     {
-        await foreach (var each in ReadAsync((reader, _) => reader.ScanAsync().SelectMany(reader.ReadAsync)))
+        await foreach (var each in ReadAsync(ReadAllAsync))
         {
             _keysRead += each.Record.KeyCount;
             yield return each;
@@ -58,8 +78,10 @@ internal sealed class RedisKeys : ITransferTarget
     /// <summary>Reads the given keys, and omits those that do not exist.</summary>
     public IAsyncEnumerable<SourceRecord> ReadAsync(IReadOnlyList<Key> keys) =>
         ReadAsync(
-            (reader, prefix) =>
-                reader.ReadAsync(keys.Where(key => key.Span.StartsWith(prefix)).Select(key => key.Bytes[prefix.Length..]))
+            (reader, database) =>
+                reader.ReadAsync(
+                    keys.Where(key => key.Span.StartsWith(database.Prefix)).Select(key => key.Bytes[database.Prefix.Length..])
+                )
         );
 
     /// <summary>Checks the server, and finds the databases that have received their first key.</summary>
@@ -138,12 +160,19 @@ internal sealed class RedisKeys : ITransferTarget
         };
     }
 
-    // The function receives the reader and the prefix of each database.
-    private async IAsyncEnumerable<SourceRecord> ReadAsync(Func<RedisReader, byte[], IAsyncEnumerable<SourceRecord>> read)
+    private IAsyncEnumerable<SourceRecord> ReadAllAsync(RedisReader reader, RedisDatabase database)
+    {
+        var records = reader.ScanAsync().SelectMany(reader.ReadAsync);
+        return ChecksCounts
+            ? new RedisCounts(_session, database, (key, reason) => _misreads[key] = reason).CheckAsync(records)
+            : records;
+    }
+
+    private async IAsyncEnumerable<SourceRecord> ReadAsync(Func<RedisReader, RedisDatabase, IAsyncEnumerable<SourceRecord>> read)
     {
         foreach (var database in UsedDatabases)
         {
-            await foreach (var each in read(await CreateReaderAsync(database), database.Prefix))
+            await foreach (var each in read(await CreateReaderAsync(database), database))
             {
                 var owner = GetDatabase(each.Record.Key).Number;
                 if (owner == database.Number)

@@ -22,6 +22,10 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
     // By default, Redis estimates a size from five samples, so a huge collection that starts with small elements appears small.
     private const int SizeSamples = 1000;
 
+    // The assumed size of an element if the server cannot estimate the size of a key. The pages then adapt to the elements.
+    private const int AssumedElementBytes = 16 << 10;
+    private const int PageGrowthFactor = 4;
+
     private static readonly Dictionary<string, CollectionType> CollectionTypes = new()
     {
         ["hash"] = new(ValueKind.Hash, "HLEN", "HSCAN", "HGETALL", []),
@@ -49,6 +53,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
     {
         foreach (var page in names.Chunk(2 * MaxPageElements)) // A page of SCAN can exceed the requested count.
         {
+            await session.StopTouchingAsync();
             var keys = new Queue<KeyInfo>(await Task.WhenAll(page.Select(InspectAsync)));
             while (keys.Count > 0)
             {
@@ -88,8 +93,25 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
 
     private async Task<KeyInfo> InspectAsync(byte[] name)
     {
+        if (!session.HasMemoryUsage)
+            return await InspectByLengthAsync(name);
         var responses = await Task.WhenAll(SendAsync("TYPE", name), SendAsync("MEMORY", "USAGE", name, "SAMPLES", SizeSamples));
         return new(name, (string)responses[0]!, (long?)responses[1] ?? 0);
+    }
+
+    private async Task<KeyInfo> InspectByLengthAsync(byte[] name)
+    {
+        var key = new KeyInfo(name, (string)(await SendAsync("TYPE", name))!, 0);
+        try
+        {
+            if (CollectionTypes.TryGetValue(key.Type, out var type))
+                return key with { Bytes = AssumedElementBytes * (long)await SendAsync(type.Count, name) };
+            return key.Type == "string" ? key with { Bytes = (long)await SendAsync("STRLEN", name) } : key;
+        }
+        catch (FirecloudRefusedException e) when (RedisSession.IsServerError(e, "WRONGTYPE"))
+        {
+            return key; // The read reports the change of the type.
+        }
     }
 
     // Returns no record if the key no longer exists.
@@ -109,6 +131,10 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         catch (FirecloudRefusedException e) when (RedisSession.IsServerError(e, "NOGROUP"))
         {
             return Reject(key, "A consumer group was deleted while the key was read. Run the command again.");
+        }
+        catch (UnsupportedStreamException e)
+        {
+            return Reject(key, e.Message);
         }
         catch (FirecloudRefusedException e) when (RedisSession.IsServerError(e, "no such key"))
         {
@@ -208,8 +234,13 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         }
         if (type.Kind == ValueKind.List)
         {
-            for (var start = 0L; start < length; start += pageLength)
-                yield return ToElements(await SendAsync(type.ReadPage, key.Name, start, start + pageLength - 1), type.Kind);
+            for (var start = 0L; start < length; )
+            {
+                var elements = ToElements(await SendAsync(type.ReadPage, key.Name, start, start + pageLength - 1), type.Kind);
+                start += pageLength;
+                pageLength = GetNextPageLength(pageLength, elements);
+                yield return elements;
+            }
             yield break;
         }
         var cursor = "0";
@@ -217,8 +248,19 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
         {
             var page = await SendAsync(type.ReadPage, key.Name, cursor, "COUNT", pageLength);
             cursor = (string)page[0]!;
-            yield return ToElements(page[1], type.Kind);
+            var elements = ToElements(page[1], type.Kind);
+            pageLength = GetNextPageLength(pageLength, elements);
+            yield return elements;
         } while (cursor != "0");
+    }
+
+    private long GetNextPageLength(long pageLength, (byte[] Name, byte[] Value)[] page)
+    {
+        if (session.HasMemoryUsage || page is [])
+            return pageLength;
+        var bytes = page.Sum(element => (long)element.Name.Length + element.Value.Length);
+        var fitting = (long)PageBytes * page.Length / Math.Max(1, bytes);
+        return Math.Clamp(fitting, 1, Math.Min(PageGrowthFactor * pageLength, MaxPageElements));
     }
 
     // Reads a key's expiration into a record that has no value, or returns null if the key no longer exists. Call this after
@@ -233,7 +275,7 @@ internal sealed class RedisReader(RedisSession session, RedisDatabase database, 
             : new([.. database.Prefix, .. key.Name], [], RecordVersion.None, ms == NoExpiry ? 0 : originMs + ms);
     }
 
-    // Bytes is the estimate that MEMORY USAGE returns.
+    // Bytes is an estimate.
     private readonly record struct KeyInfo(byte[] Name, string Type, long Bytes);
 
     private sealed record CollectionType(

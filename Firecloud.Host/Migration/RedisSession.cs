@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Globalization;
 using Firecloud.Client;
 using StackExchange.Redis;
@@ -25,8 +26,8 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     ];
 
     private ConnectionMultiplexer? _connection;
-    private string? _runId;
     private string? _evictedKeys;
+    private bool _hasNoTouch;
 
     /// <summary>Gets the key count of each database in which <see cref="CountKeysAsync"/> has ever found keys.</summary>
     public Dictionary<int, long> KeyCounts { get; } = [];
@@ -37,6 +38,14 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     public bool HasStreamStatistics => HasExpireTime;
 
     public bool HasFieldExpiry { get; private set; }
+
+    public bool HasMemoryUsage { get; private set; }
+
+    /// <summary>Gets the ID that the server has until it restarts, or null if it reports none.</summary>
+    public string? RunId { get; private set; }
+
+    /// <summary>Gets the cause of each loss of a connection that the caller has not taken yet.</summary>
+    public ConcurrentQueue<string> LostConnections { get; } = [];
 
     public static bool IsServerError(Exception e, string text) =>
         e.InnerException is RedisServerException cause && cause.Message.Contains(text, StringComparison.Ordinal);
@@ -75,12 +84,31 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
             var reason = e.InnerException is null ? "" : $" ({e.GetBaseException().Message})";
             throw CreateError($"The connection failed{reason}. Check the address, the user, the password and the TLS options.");
         }
+        _connection.ConnectionFailed += (_, e) =>
+            LostConnections.Enqueue(Describe($"The connection was lost ({e.FailureType})."));
         // The library ignores a failed login if the default user needs no password, and would run the commands as that user.
         if (options is { User: [_, ..] user, Password: [_, ..] password })
             await SendAsync(0, "AUTH", user, password);
         await CountKeysAsync();
         HasExpireTime = await HasCommandAsync("PEXPIRETIME");
         HasFieldExpiry = await HasCommandAsync("HPTTL");
+        HasMemoryUsage = await TrySendAsync("MEMORY", "USAGE", "firecloud", "SAMPLES", 1);
+        _hasNoTouch = await TrySendAsync("CLIENT", "NO-TOUCH", "ON");
+    }
+
+    /// <summary>Keeps the following reads from counting as a use of their keys. A reconnection resets this mode.</summary>
+    public Task StopTouchingAsync() => _hasNoTouch ? SendAsync(0, "CLIENT", "NO-TOUCH", "ON") : Task.CompletedTask;
+
+    /// <summary>Describes the state outside the keys that an import does not copy, and the state that it disturbs.</summary>
+    public async IAsyncEnumerable<string> FindCaveatsAsync()
+    {
+        var info = await ReadInfoAsync();
+        if (info.GetValueOrDefault("number_of_libraries", "0") is not "0" and var libraries)
+            yield return Describe($"The function libraries ({libraries}) are not copied. FUNCTION LIST shows them.");
+        if ((await ReadInfoAsync("modules")).GetValueOrDefault("search_number_of_indexes", "0") is not "0" and var indexes)
+            yield return Describe($"The search indexes ({indexes}) are not copied. FT._LIST shows them.");
+        if (!_hasNoTouch && info.GetValueOrDefault("maxmemory_policy")?.Split('-') is [_, "lru" or "lfu"])
+            yield return Describe("The server refuses CLIENT NO-TOUCH, so its eviction policy counts each read key as used.");
     }
 
     /// <summary>Checks the server, and updates <see cref="KeyCounts"/>.</summary>
@@ -131,7 +159,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         _evictedKeys ??= info.GetValueOrDefault("evicted_keys");
         // The library reconnects automatically, but a SCAN cursor from before a server restart could skip keys.
         var runId = info.GetValueOrDefault("run_id");
-        return (_runId ??= runId) == runId ? info : throw CreateError("The server has restarted. Run the command again.");
+        return (RunId ??= runId) == runId ? info : throw CreateError("The server has restarted. Run the command again.");
     }
 
     /// <summary>Verifies that the server has neither restarted nor evicted a key during this session.</summary>
@@ -177,6 +205,9 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
 
     public FirecloudRefusedException CreateError(string message) => new(Describe(message));
 
+    /// <summary>Adds the loss of the tracking connection to <see cref="LostConnections"/>.</summary>
+    public void OnTrackingLost(string cause) => LostConnections.Enqueue(Describe($"The reports of changes have ended. {cause}"));
+
     public void Dispose() => _connection?.Dispose();
 
     private static string? GetRemedy(Exception? e) =>
@@ -201,6 +232,20 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
         catch (FirecloudRefusedException e) when (e.InnerException is RedisServerException)
         {
             return !IsServerError(e, "unknown command");
+        }
+    }
+
+    // Returns false if the server lacks the command, or denies it to this user.
+    private async Task<bool> TrySendAsync(string command, params object[] arguments)
+    {
+        try
+        {
+            await SendAsync(0, command, arguments);
+            return true;
+        }
+        catch (FirecloudRefusedException e) when (e.InnerException is RedisServerException && !IsTransient(e))
+        {
+            return false;
         }
     }
 

@@ -5,6 +5,9 @@ using RedisResult = StackExchange.Redis.RedisResult;
 
 namespace Firecloud.Host.Migration;
 
+/// <summary>Thrown when a Redis stream has state that Firecloud cannot represent.</summary>
+internal sealed class UnsupportedStreamException(string message) : Exception(message);
+
 /// <summary>Reads a Redis stream as records that a <see cref="StreamValidator"/> accepts, even while it changes.</summary>
 /// <param name="session">The connection.</param>
 /// <param name="database">The number of the database.</param>
@@ -18,6 +21,10 @@ internal sealed class RedisStreamReader(RedisSession session, int database, byte
     public async IAsyncEnumerable<(byte[] Name, byte[] Value)> ReadAsync(long pageLength)
     {
         var info = (await SendAsync("XINFO", "STREAM", key)).ToDictionary();
+        if ((long?)info.GetValueOrDefault("iids-tracked") > 0)
+            throw new UnsupportedStreamException(
+                "The stream holds the IDs of XADD IDMP, which is not supported. Redis drops them after the stream's IDMP-DURATION."
+            );
         var metadata = new StreamMetadata(
             ToId(info["last-generated-id"]),
             ToId(info.GetValueOrDefault("max-deleted-entry-id")),
@@ -62,25 +69,27 @@ internal sealed class RedisStreamReader(RedisSession session, int database, byte
             yield return new StreamGroup(name, ToId(group["last-delivered-id"]), entriesRead).Encode();
             var nowMs = await session.GetTimeMsAsync(database);
             var consumers = (RedisResult[])(await SendAsync("XINFO", "CONSUMERS", key, name))!;
+            HashSet<Key> owners = [];
             foreach (var consumer in consumers.Select(row => row.ToDictionary()))
             {
                 var owner = (byte[])consumer["name"]!;
+                owners.Add(KeyState.ToKey(owner));
                 yield return new StreamConsumer(name, owner, nowMs - (long)consumer["idle"]).Encode();
-                if ((long)consumer["pending"] == 0)
-                    continue;
-                var readAtMs = await session.GetTimeMsAsync(database);
-                await foreach (
-                    var row in ReadRangeAsync(PendingPageLength, start =>
-                        SendAsync("XPENDING", key, name, start, "+", PendingPageLength, owner)
-                    )
-                )
-                    yield return new StreamPendingEntry(
-                        name,
-                        ToId(row[0]),
-                        owner,
-                        Math.Max(0, readAtMs - (long)row[2]),
-                        (long)row[3]
-                    ).Encode();
+            }
+            var rows = ReadRangeAsync(PendingPageLength, async start =>
+            {
+                nowMs = await session.GetTimeMsAsync(database);
+                return await SendAsync("XPENDING", key, name, start, "+", PendingPageLength);
+            });
+            await foreach (var row in rows)
+            {
+                // An entry that XNACK has released has an empty owner and the idle time -1. Every pending entry needs a consumer
+                // in Firecloud, so it gets one with that name, and a delivery time that lets any claim succeed.
+                var owner = (byte[])row[1]!;
+                if (owners.Add(KeyState.ToKey(owner)))
+                    yield return new StreamConsumer(name, owner, nowMs).Encode();
+                var deliveredAtMs = (long)row[2] < 0 ? 0 : Math.Max(0, nowMs - (long)row[2]);
+                yield return new StreamPendingEntry(name, ToId(row[0]), owner, deliveredAtMs, (long)row[3]).Encode();
             }
         }
     }

@@ -21,7 +21,7 @@ internal sealed class TrackingConnection : IDisposable
     private static readonly TimeSpan ResponseTimeout = TimeSpan.FromSeconds(20);
 
     private readonly TcpClient _socket = new() { NoDelay = true };
-    private readonly Channel<string?> _responses = Channel.CreateUnbounded<string?>(); // An error, or null for a success.
+    private readonly Channel<string> _responses = Channel.CreateUnbounded<string>(); // The first line of each response.
     private readonly Lock _lock = new();
     private Stream _stream = Stream.Null;
     private HashSet<Key> _names = [];
@@ -63,11 +63,45 @@ internal sealed class TrackingConnection : IDisposable
         }
     }
 
+    /// <summary>Returns true if any of the named keys is written in any of the databases during the given time.</summary>
+    /// <exception cref="IOException">The connection has failed.</exception>
+    /// <exception cref="NotSupportedException">The server has refused a command.</exception>
+    public async Task<bool> IsWrittenAsync(IEnumerable<int> databases, IReadOnlyCollection<Key> names, TimeSpan time)
+    {
+        foreach (var database in databases)
+        {
+            ThrowIfRefused(await SendAsync("SELECT", $"{database}"));
+            ThrowIfRefused(
+                GetError(
+                    await ExecuteAsync([
+                        [.. "WATCH"u8],
+                        .. names.Select(name => name.Bytes ?? []),
+                    ])
+                )
+            );
+        }
+        await Task.Delay(time);
+        ThrowIfRefused(await SendAsync("MULTI"));
+        var response = await ExecuteAsync([
+            [.. "EXEC"u8],
+        ]);
+        ThrowIfRefused(GetError(response));
+        return response != "*0";
+
+        static void ThrowIfRefused(string? error)
+        {
+            if (error is not null)
+                throw new NotSupportedException(error);
+        }
+    }
+
     public void Dispose()
     {
         _socket.Dispose();
         _stream.Dispose();
     }
+
+    private static string? GetError(string response) => response.StartsWith('-') ? response[1..] : null;
 
     private static string ReadLine(Stream input)
     {
@@ -108,13 +142,19 @@ internal sealed class TrackingConnection : IDisposable
         await tls.AuthenticateAsClientAsync(options.SslClientAuthenticationOptions!(host));
     }
 
-    private async Task<string?> SendAsync(params string[] command)
+    // Returns the error with which the server has refused the command, or null.
+    private async Task<string?> SendAsync(params string[] command) =>
+        GetError(await ExecuteAsync(Array.ConvertAll(command, Encoding.UTF8.GetBytes)));
+
+    private async Task<string> ExecuteAsync(byte[][] command)
     {
-        var arguments = command.Select(argument => $"${Encoding.UTF8.GetByteCount(argument)}\r\n{argument}\r\n");
+        List<byte> request = [.. Encoding.UTF8.GetBytes($"*{command.Length}\r\n")];
+        foreach (var argument in command)
+            request.AddRange([.. Encoding.UTF8.GetBytes($"${argument.Length}\r\n"), .. argument, .. "\r\n"u8]);
         using var timeout = new CancellationTokenSource(ResponseTimeout);
         try
         {
-            await _stream.WriteAsync(Encoding.UTF8.GetBytes($"*{command.Length}\r\n{string.Concat(arguments)}"), timeout.Token);
+            await _stream.WriteAsync(request.ToArray(), timeout.Token);
             return await _responses.Reader.ReadAsync(timeout.Token);
         }
         catch (Exception e) when (e is ChannelClosedException or OperationCanceledException or ObjectDisposedException)
@@ -134,7 +174,7 @@ internal sealed class TrackingConnection : IDisposable
                 var header = ReadLine(input);
                 var value = ReadValue(input, header);
                 if (!header.StartsWith('>'))
-                    _responses.Writer.TryWrite(header.StartsWith('-') ? header[1..] : null);
+                    _responses.Writer.TryWrite(header);
                 else if (value is object?[] and [byte[] kind, var names] && kind.AsSpan().SequenceEqual("invalidate"u8))
                     Add((object?[]?)names);
             }

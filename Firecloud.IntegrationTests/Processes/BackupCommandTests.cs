@@ -105,7 +105,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         await RunAsync(0, "restore", file, "--overwrite");
 
         var lines = await RunAsync(0, "export", "-");
-        Assert.Equal(50, lines.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries).Length);
+        Assert.Equal(52, lines.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries).Length);
         var version = (await node.Client.GetAsync("key 7"))!.Version;
         Assert.Contains(
             $$"""{"key":"key 7","value":"välue 7","version":"{{version}}"}""",
@@ -174,13 +174,10 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
             (await RunAsync(2, "nonsense\n", ["import", "-"])).Errors,
             StringComparison.Ordinal
         );
-        // Standard input cannot be read twice, so the import cannot validate all lines before it starts writing.
-        var piped = await RunAsync(4, "{\"key\":\"piped\",\"value\":\"v\"}\nnonsense\n", ["import", "-"]);
+        var piped = await RunAsync(2, "{\"key\":\"piped\",\"value\":\"v\"}\nnonsense\n", ["import", "-"]);
         Assert.Contains("Line 2: The line is not valid JSON", piped.Errors, StringComparison.Ordinal);
-        Assert.Contains("All preceding keys were imported.", piped.Errors, StringComparison.Ordinal);
-        Assert.Equal("v", (await client.GetAsync("piped"))!.Text);
-        foreach (var key in new[] { "stays", "piped" })
-            await client.DeleteAsync(key);
+        Assert.Null(await client.GetAsync("piped"));
+        await client.DeleteAsync("stays");
     }
 
     private Task<ProcessResult> RunAsync(int exitCode, params string[] arguments) => RunAsync(exitCode, "", arguments);

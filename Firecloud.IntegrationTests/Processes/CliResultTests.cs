@@ -159,7 +159,7 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
         Assert.Equal(("r:1\ta\n", ""), (runs[0].Output, runs[0].Errors));
         Assert.Equal((2, ""), (runs[1].ExitCode, runs[1].Output));
         Assert.Equal("2\n", runs[2].Output);
-        Assert.Matches("""^(\{"key":"r:\d","value":"[abc]",.*\n){3}$""", runs[3].Output);
+        Assert.Matches("""^\{"export":"begin"}\n(\{"key":"r:\d","value":"[abc]",.*\n){3}\{"export":"end"}\n$""", runs[3].Output);
         Assert.Equal("Deleted 3 keys\n", (await node.RunAsync("delete-prefix", "r:")).Output);
         Assert.Equal([null, "d"], (await node.Client.GetManyAsync(["r:3", "r;"])).Select(entry => entry?.Text));
     }

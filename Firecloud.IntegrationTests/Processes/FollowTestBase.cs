@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Text.Json.Nodes;
 using Firecloud.IntegrationTests.Resp;
 using Firecloud.TestSupport.Clients;
@@ -13,7 +14,7 @@ public abstract class FollowTestBase(ITestOutputHelper output) : IAsyncLifetime
 {
     private protected const string Fill = "for i = ARGV[1], ARGV[2] do redis.call('SET', 'k:' .. i, redis.sha1hex(i)) end";
 
-    private protected string SwitchFile { get; } = Path.Combine(Path.GetTempPath(), $"firecloud-switch-{Guid.NewGuid():N}");
+    private protected string SwitchFile => Path.Combine(Work.Path, "switch");
 
     private protected RealRedis Server { get; private set; } = null!;
 
@@ -25,11 +26,11 @@ public abstract class FollowTestBase(ITestOutputHelper output) : IAsyncLifetime
 
     private protected ITestOutputHelper Output => output;
 
-    private protected string[] Import =>
-        ["import", $"redis://127.0.0.1:{Server.Port}", "--json", .. Nodes.Select(node => $"--node={node}")];
+    private WorkDirectory Work { get; set; } = null!;
 
     public async Task InitializeAsync()
     {
+        Work = new WorkDirectory();
         Server = await RealRedis.StartAsync();
         Redis = await RespTestClient.ConnectAsync(Server.Port);
     }
@@ -40,7 +41,7 @@ public abstract class FollowTestBase(ITestOutputHelper output) : IAsyncLifetime
             await Follower.DisposeAsync();
         await Redis.DisposeAsync();
         await Server.DisposeAsync();
-        File.Delete(SwitchFile);
+        Work.Dispose();
     }
 
     // Sends 100 pipelines per second, as a user whose connection the tests do not cut.
@@ -59,9 +60,9 @@ public abstract class FollowTestBase(ITestOutputHelper output) : IAsyncLifetime
         Assert.All(responses, response => Assert.DoesNotMatch("^-", response));
     }
 
-    private protected Task StartFollowerAsync()
+    private protected Task StartFollowerAsync(params string[] options)
     {
-        Follower = ServerProcess.StartHost([.. Import, "--follow", "--switch-file", SwitchFile]);
+        Follower = ServerProcess.Start(CreateImport(["--follow", "--switch-file", SwitchFile, .. options]));
         return UntilPrintedAsync("\"following\"");
     }
 
@@ -101,8 +102,13 @@ public abstract class FollowTestBase(ITestOutputHelper output) : IAsyncLifetime
 
     private protected async Task<string> RunAsync(int exitCode, params string[] options)
     {
-        var result = await Command.RunAsync(Command.Host([.. Import, .. options]), "switch\n", Polling.LongTimeout);
+        var result = await Command.RunAsync(CreateImport(options), "switch\n", Polling.LongTimeout);
         Assert.True(result.ExitCode == exitCode, $"{result}");
         return result.Output;
     }
+
+    private ProcessStartInfo CreateImport(string[] options) =>
+        Command
+            .Host(["import", $"redis://127.0.0.1:{Server.Port}", "--json", .. Nodes.Select(node => $"--node={node}"), .. options])
+            .WithEnvironment([new("XDG_DATA_HOME", Work.Path)]);
 }

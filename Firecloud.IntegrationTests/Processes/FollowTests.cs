@@ -70,6 +70,7 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
 
         await Redis.PipelineAsync(["MULTI"], ["CLIENT", "KILL", "TYPE", "normal"], ["DEL", "a"], ["EXEC"]);
         await UntilAsync(firecloud, "EXISTS a", ":0");
+        await UntilPrintedAsync("\"reconnecting\"");
         await SendAsync("SELECT 5", "SET swapped 1", "SWAPDB 0 5", "SET later 1");
         await UntilAsync(firecloud, "EXISTS swapped", ":1");
         await UntilAsync(firecloud, "EXISTS b", ":0");
@@ -108,7 +109,7 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
 
         await Follower!.WaitForExitAsync();
         Assert.Equal(4, (await Follower.Exited).ExitCode);
-        Assert.Contains("Another client has written", Follower.Log, StringComparison.Ordinal);
+        Assert.Contains("\"stopped\",\"message\":\"Another client has written", Follower.Log, StringComparison.Ordinal);
         Assert.Equal(expected, await firecloud.ExecuteAsync(query.Split(' ')));
     }
 
@@ -140,7 +141,84 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
         await firecloud.ExecuteAsync("DEL", "a");
         Assert.Contains("--overwrite", await RunAsync(3, "--follow"), StringComparison.Ordinal);
         await firecloud.ExecuteAsync("MSET", "a", "1", "new", "1");
-        Assert.Contains("--delete-extra", await RunAsync(3, "--follow"), StringComparison.Ordinal);
+        Assert.Contains("--overwrite", await RunAsync(3, "--follow"), StringComparison.Ordinal);
+    }
+
+    [ConditionalTheory(Needs.Redis)]
+    [InlineData("SET cart:1 new")]
+    [InlineData("SET cart:3 new")]
+    [InlineData("SELECT 1;DEL cart:1")]
+    public async Task Follower_stops_when_the_application_writes_although_Redis_is_idle(string writes)
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        await using var firecloud = await cluster.ConnectAsync();
+        Nodes = [cluster.GetEndpoint(0)];
+        await firecloud.ExecuteAsync("SET", "config/a", "1");
+        await SendAsync("SET cart:1 old", "SELECT 1", "SET cart:1 old");
+        await StartFollowerAsync();
+
+        await firecloud.PipelineAsync(Array.ConvertAll(writes.Split(';'), write => write.Split(' ')));
+
+        await Follower!.WaitForExitAsync();
+        Assert.Contains("Another client has written the key cart:", Follower.Log, StringComparison.Ordinal);
+    }
+
+    [ConditionalFact(Needs.Redis)]
+    public async Task Follower_runs_and_restarts_beside_another_application()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        await using var firecloud = await cluster.ConnectAsync();
+        Nodes = [cluster.GetEndpoint(0)];
+        await firecloud.ExecuteAsync("SET", "config/a", "1");
+        await SendAsync("SET cart:1 a");
+        await StartFollowerAsync();
+
+        await firecloud.ExecuteAsync("MSET", "config/a", "2", "config/b", "2", "report:1", "2");
+        await SendAsync("FLUSHALL", "MSET cart:2 a cart:3 a");
+        await UntilAsync(firecloud, "EXISTS cart:1 cart:2 cart:3", ":2");
+        await SwitchAsync();
+        await SendAsync("DEL cart:2");
+        await RunAsync(0, "--follow", "--overwrite", "--delete-extra");
+
+        Assert.Equal(":0", await firecloud.ExecuteAsync("EXISTS", "cart:1", "cart:2"));
+        Assert.Equal(":4", await firecloud.ExecuteAsync("EXISTS", "cart:3", "config/a", "config/b", "report:1"));
+    }
+
+    [ConditionalTheory(Needs.Redis)]
+    [InlineData]
+    [InlineData("--database", "0")]
+    public async Task Follower_refuses_the_switch_while_a_queue_is_emptied_as_fast_as_it_is_filled(params string[] options)
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        Nodes = [cluster.GetEndpoint(0)];
+        await SendAsync("SET a 1", "SELECT 1", "SET a 1");
+        await StartFollowerAsync(options);
+        using var stop = new CancellationTokenSource();
+        var load = WriteAsync(_ => CreateJob(database: 0), stop.Token);
+
+        await File.WriteAllTextAsync(SwitchFile, "");
+        await UntilPrintedAsync("Redis is still being written");
+
+        await stop.CancelAsync();
+        await load;
+        await SwitchAsync();
+    }
+
+    [ConditionalFact(Needs.Redis)]
+    public async Task Follower_switches_although_keys_expire_and_another_database_is_written()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        Nodes = [cluster.GetEndpoint(0)];
+        await Redis.ExecuteAsync("EVAL", "for i = 1, 500 do redis.call('SET', 'k:' .. i, i, 'PX', 40 * i) end", "0");
+        await SendAsync("SET a 1");
+        await RunAsync(0, "--follow");
+
+        await SendAsync("FLUSHDB", "SET a 1", "SELECT 1", "SET a 1");
+        using var stop = new CancellationTokenSource();
+        var load = WriteAsync(_ => CreateJob(database: 1), stop.Token);
+        await RunAsync(0, "--follow", "--database", "0", "--overwrite");
+        await stop.CancelAsync();
+        await load;
     }
 
     [ConditionalFact(Needs.Redis), Trait("Category", "Soak")]
@@ -152,6 +230,12 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
 
         Assert.Contains("\"finding\":\"missing\"", await RunAsync(1, "--follow", "--verify"), StringComparison.Ordinal);
     }
+
+    private static string[][] CreateJob(int database) =>
+        [
+            ["SELECT", $"{database}"],
+            ["EVAL", "redis.call('LPUSH', 'jobs', 'job') redis.call('RPOP', 'jobs')", "0"],
+        ];
 
     private static Task UntilAsync(RespTestClient client, string command, string response) =>
         Polling.UntilAsync(async () => await client.ExecuteAsync(command.Split(' ')) == response, command);

@@ -16,7 +16,7 @@ namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Moves keys from a real redis-server to Firecloud and back.</summary>
 [Trait("Category", "Extended")]
-public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output) : IClassFixture<InProcessNode>
+public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output) : IClassFixture<InProcessNode>, IDisposable
 {
     private const string MixedKeys = """
         for i = ARGV[1], ARGV[2] do
@@ -59,7 +59,10 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
 
     private static readonly SizeLimits Limits = new(1024, 1 << 20);
 
+    private readonly WorkDirectory _work = new();
     private string _address = node.Address;
+
+    public void Dispose() => _work.Dispose();
 
     [ConditionalFact(Needs.Redis)]
     public async Task Import_and_export_move_all_supported_keys_and_keep_the_others_in_Redis()
@@ -72,7 +75,7 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         await node.Client.PutAsync("k:4", "old");
         await node.Client.PutAsync("old", "old");
 
-        var emptySource = await RunAsync(3, "import", source[0], "--database", "2=", "--delete-extra");
+        var emptySource = await RunAsync(3, "import", source[0], "--database", "2=", "--delete-extra", "--delete-all-foreign");
         Assert.Contains("would delete all keys", $"{emptySource[^1]["message"]}", StringComparison.Ordinal);
 
         var report = await RunAsync(3, ["import", .. source]);
@@ -81,14 +84,17 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         Assert.Matches("--skip-unsupported.*--overwrite", $"{report[^1]["message"]}");
         Assert.Null(await node.Client.GetAsync("k:5"));
 
-        await RunAsync(0, ["import", .. source, "--skip-unsupported", "--overwrite", "--delete-extra"]);
+        await RunAsync(
+            0,
+            ["import", .. source, "--skip-unsupported", "--overwrite", "--delete-extra", "--delete-foreign", "old"]
+        );
         Assert.Equal("from 1", (await node.Client.GetAsync("one:a"))!.Text);
         Assert.Equal(4000000000006, (await node.Client.GetAsync("k:6"))!.ExpiresAt!.Value.ToUnixTimeMilliseconds());
 
         var digest = await redis.ExecuteAsync("DEBUG", "DIGEST");
         await PlantAndFindDifferencesAsync(redis, source);
         await redis.ExecuteAsync("DEL", "hash", "set", "zset", "geo", "bitmap", "k:1", "k:2", "k:3", "k:30", "k:9");
-        await RunAsync(0, ["export", .. source, "--overwrite", "--delete-extra"]);
+        await RunAsync(0, ["export", .. source, "--overwrite", "--delete-extra", "--delete-foreign", "new"]);
         Assert.Equal(digest, await redis.ExecuteAsync("DEBUG", "DIGEST"));
 
         await redis.PipelineAsync(["FLUSHALL"], ["CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", "16mb"]);
@@ -218,7 +224,11 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         var url = $"redis://127.0.0.1:{server.Port}";
         _address = cluster.Addresses[0];
 
-        await using (var killed = ServerProcess.StartHost("import", url, "--node", _address))
+        await using (
+            var killed = ServerProcess.Start(
+                Command.Host("import", url, "--node", _address).WithEnvironment([new("XDG_DATA_HOME", _work.Path)])
+            )
+        )
         {
             // Use the 111 keys with this prefix as a sample, and wait until about a third of them have been imported.
             for (var clock = Stopwatch.StartNew(); await cluster.Client.KeysAsync(KeyRange.Prefix("k:7777")).CountAsync() < 40; )
@@ -295,6 +305,26 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
         Assert.InRange(chunks.Max(chunk => chunk.Record.Value.Length), 100_000, 500_000);
     }
 
+    [ConditionalFact(Needs.Redis)]
+    public async Task RedisCounts_reports_the_keys_and_the_elements_that_a_reader_has_missed()
+    {
+        await using var server = await RealRedis.StartAsync();
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await redis.PipelineAsync(["SADD", "set", "a"], ["RPUSH", "list", "a"], ["XADD", "s", "1", "a", "b"]);
+        await redis.ExecuteAsync("XGROUP", "CREATE", "s", "g", "0");
+        await redis.ExecuteAsync("XGROUP", "CREATECONSUMER", "s", "g", "c");
+        using var session = new RedisSession(ConfigurationOptions.Parse($"127.0.0.1:{server.Port}"));
+        await session.ConnectAsync();
+        var records = await new RedisKeys(session, [], Limits).ReadAsync().ToListAsync();
+        await redis.PipelineAsync(["SADD", "set", "b"], ["SET", "string", "v"], "XREADGROUP GROUP g c STREAMS s >".Split(' '));
+
+        List<string> reported = [];
+        var counts = new RedisCounts(session, new(0, []), (key, _) => reported.Add($"{key}"));
+        await counts.CheckAsync(records.ToAsyncEnumerable()).CountAsync();
+
+        Assert.Equal(["", "s", "set"], reported.Order(StringComparer.Ordinal));
+    }
+
     private static async Task FillAsync(RespTestClient redis, int keys, int elements, int padding)
     {
         const int Step = 10_000;
@@ -322,7 +352,7 @@ public sealed class MigrationTests(InProcessNode node, ITestOutputHelper output)
     {
         var clock = Stopwatch.StartNew();
         var result = await Command.RunAsync(
-            Command.Host([.. arguments, "--node", _address, "--json"]),
+            Command.Host([.. arguments, "--node", _address, "--json"]).WithEnvironment([new("XDG_DATA_HOME", _work.Path)]),
             "",
             TimeSpan.FromMinutes(10)
         );

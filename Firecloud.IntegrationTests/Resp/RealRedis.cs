@@ -14,11 +14,17 @@ internal sealed class RealRedis : IAsyncDisposable
 
     public int Port { get; }
 
-    public static async Task<RealRedis> StartAsync(params string[] options)
+    public static Task<RealRedis> StartAsync(params string[] options) => StartProgramAsync("redis-server", options);
+
+    public static Task<RealRedis> StartRecentAsync() => StartProgramAsync(Prerequisites.RecentRedis, []);
+
+    public ValueTask DisposeAsync() => _process.DisposeAsync();
+
+    private static async Task<RealRedis> StartProgramAsync(string program, string[] options)
     {
         var port = FreePorts.Tcp(1)[0];
         var info = Command.Program(
-            "redis-server",
+            program,
             ["--port", $"{port}", "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", .. options]
         );
         info.Environment["LC_ALL"] = "C"; // SORT ALPHA depends on the locale.
@@ -34,8 +40,6 @@ internal sealed class RealRedis : IAsyncDisposable
             throw;
         }
     }
-
-    public ValueTask DisposeAsync() => _process.DisposeAsync();
 
     private async Task WaitUntilReadyAsync()
     {

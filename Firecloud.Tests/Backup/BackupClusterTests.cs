@@ -5,7 +5,6 @@ using Firecloud.Host.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Tests.Client;
-using Firecloud.Tests.Cluster;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -19,8 +18,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    // Replicas keep a record for at least a second after it expires. The backup must omit the expired record. Otherwise, a
-    // restore would restart the sliding expiration and revive the key.
+    // Replicas keep a record for at least a second after it expires. The backup must omit the expired record.
     [Fact]
     public async Task Backup_omits_a_sliding_entry_that_has_expired_but_is_still_stored()
     {
@@ -31,19 +29,6 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await client.PutAsync("expired", "v", Expiry.Sliding(slidingExpiration));
         await Task.Delay(2 * slidingExpiration);
         var summary = await FirecloudBackup.BackupAsync(client, _directory);
-        Assert.Equal("live", Assert.Single(ReadRecords(summary.File)).Key);
-    }
-
-    [Fact]
-    public async Task Backup_keeps_a_sliding_entry_that_has_expired_only_on_the_wall_clock()
-    {
-        var clock = new ManualWallClock();
-        await using var cluster = await InProcessCluster.StartAsync([1], time: clock);
-        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
-        await client.PutAsync("live", "v", Expiry.Sliding(TimeSpan.FromHours(1)));
-        clock.NowMs += 2 * 3_600_000;
-        var summary = await FirecloudBackup.BackupAsync(client, _directory);
-        Assert.NotNull(await client.GetAsync("live"));
         Assert.Equal("live", Assert.Single(ReadRecords(summary.File)).Key);
     }
 
@@ -399,6 +384,24 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         var refused = await Assert.ThrowsAsync<ImportLineException>(() => TestImport.RunAsync(client, invalidLines));
         Assert.Equal("Line 3: The key is empty. A key must have at least one byte.", refused.Message);
         Assert.Null(await client.GetAsync("a")); // The import validates all lines before it writes any key.
+    }
+
+    [Fact]
+    public async Task Import_keeps_a_key_that_a_client_creates_after_the_comparison()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+        var view = await ClusterView.FetchAsync(client, default);
+        using var lines = new MemoryStream("""{"key":"k","value":"old"}"""u8.ToArray());
+        var target = new ClusterKeys(client, view, default) { KeepsExistingKeys = true };
+        using var transfer = new Transfer(new LinesSource(lines, view.Limits, default), target, default);
+        await transfer.CompareAsync(view.Limits, TimeProvider.System, null);
+
+        await client.PutAsync("k", "new");
+        await transfer.WriteAsync("import", deletesExtraKeys: false, null);
+
+        Assert.Equal("k"u8, Assert.Single(target.KeptKeys));
+        Assert.Equal("new", (await client.GetAsync("k"))!.Text);
     }
 
     private static Dictionary<string, BackupRecord> ReadRecords(string file)

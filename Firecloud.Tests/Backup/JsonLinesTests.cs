@@ -120,7 +120,10 @@ public class JsonLinesTests
     public async Task LineReader_reads_lines_of_any_length_regardless_of_the_chunk_size(int chunkSize)
     {
         string[] lines = ["", "a", new('b', 65536), "", new('c', 200_000), "end"];
-        var reader = new LineReader(new ChunkedStream(Encoding.UTF8.GetBytes(string.Join('\n', lines)), chunkSize), 1 << 20);
+        using var reader = new LineReader(
+            new ChunkedStream(Encoding.UTF8.GetBytes(string.Join("\r\n", lines)), chunkSize),
+            1 << 20
+        );
         var read = new List<string>();
         while (await reader.ReadLineAsync(default) is { } line)
             read.Add(Encoding.UTF8.GetString(line.Span));
@@ -131,7 +134,7 @@ public class JsonLinesTests
     [Fact]
     public async Task LineReader_rejects_a_line_that_exceeds_the_maximum_length()
     {
-        var reader = new LineReader(new ChunkedStream(new byte[1 << 20], 4096), 10_000);
+        using var reader = new LineReader(new ChunkedStream(new byte[1 << 20], 4096), 10_000);
         var error = await Assert.ThrowsAsync<ImportLineException>(async () => await reader.ReadLineAsync(default));
         Assert.Equal(1, error.Line);
     }

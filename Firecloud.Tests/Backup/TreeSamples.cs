@@ -48,7 +48,7 @@ internal static class TreeSamples
         using var lines = new MemoryStream();
         await FirecloudLines.ExportAsync(client, KeyRange.All, lines);
         var texts = Encoding.UTF8.GetString(lines.ToArray()).Split('\n', StringSplitOptions.RemoveEmptyEntries);
-        return Array.ConvertAll(texts, line => FirecloudLines.Read(Encoding.UTF8.GetBytes(line), 1));
+        return Array.ConvertAll(texts[1..^1], line => FirecloudLines.Read(Encoding.UTF8.GetBytes(line), 1));
     }
 
     /// <summary>Asserts that the records have the same elements and expirations, and that lists have the same order.</summary>

@@ -31,7 +31,7 @@ public sealed class TransferTests
     [InlineData("'value':'a','expiresAtMs':5000", "", "")]
     [InlineData("", "'value':'a','expiresAtMs':5000", "")]
     [InlineData("'value':'a','expiresAtMs':5000", "'value':'a'", "Extra")]
-    [InlineData("'value':'a','expiresAtMs':5000,'leaseMs':9", "", "Missing")]
+    [InlineData("'value':'a','expiresAtMs':5000,'leaseMs':9", "", "")]
     [InlineData("'value':'a','leaseMs':9", "'value':'a'", "Different")]
     [InlineData("'value':'b'|'value':'a'", "", "Missing")]
     [InlineData("'elements':['LONG'],'count':2|'elements':['b'],'offset':1,'count':2", "'value':'a'", "Unsupported Extra")]
@@ -39,12 +39,18 @@ public sealed class TransferTests
     public async Task Transfer_writes_only_a_key_that_is_missing_or_different(string source, string target, string expected)
     {
         var store = new FakeStore(target);
-        using var transfer = new Transfer(new FakeStore(source), store, default);
+        using var transfer = new Transfer(new FakeStore(source), store, default)
+        {
+            DeletablePrefixes =
+            [
+                [],
+            ],
+        };
         await transfer.CompareAsync(Limits, TimeProvider.System, null);
         await transfer.WriteAsync("import", deletesExtraKeys: true, null);
 
         Assert.Equal(expected, string.Join(' ', transfer.ReadFindings().Select(finding => finding.Status)));
-        Assert.Equal(expected is "Missing" or "Different" ? 1 : 0, transfer.WrittenRecords);
+        Assert.Equal(expected is "Missing" or "Different" ? 1 : 0, store.Written);
         Assert.Equal(transfer.Count(KeyStatus.Extra), store.Deleted);
     }
 
@@ -56,6 +62,13 @@ public sealed class TransferTests
                 (Encoding.UTF8.GetString(each.Record.Key), Convert.ToHexString(each.Record.Value), each.Error is null)
             )
         );
+
+    [Theory, InlineData("utf-8"), InlineData("utf-16")]
+    public async Task EtcdSource_honors_a_byte_order_mark(string encoding)
+    {
+        using var input = new MemoryStream(Encoding.GetEncoding(encoding).GetBytes($"\uFEFF{EtcdOutput}\r\n"));
+        Assert.Equal(3, await new EtcdSource(input, [], default).ReadAsync().CountAsync());
+    }
 
     [Fact]
     public async Task EtcdSource_reads_a_value_that_spans_several_buffers()
@@ -91,6 +104,8 @@ public sealed class TransferTests
 
         public bool MayHaveChanged => true;
 
+        public int Written { get; private set; }
+
         public int Deleted { get; private set; }
 
         public IAsyncEnumerable<SourceRecord> ReadAsync() =>
@@ -103,7 +118,8 @@ public sealed class TransferTests
 
         public Task RaiseEpochAsync(uint sourceEpoch) => Task.CompletedTask;
 
-        public async Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step) => await records.CountAsync();
+        public async Task WriteAsync(IAsyncEnumerable<BackupRecord> records, ProgressStep step) =>
+            Written = await records.CountAsync();
 
         public Task DeleteAsync(IEnumerable<byte[]> keys, ProgressStep step) => Task.FromResult(Deleted = keys.Count());
     }

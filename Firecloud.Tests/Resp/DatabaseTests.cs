@@ -172,7 +172,7 @@ public sealed class DatabaseTests : IAsyncLifetime
         Assert.Equal(1, await PrefixDeletion.RunAsync(client.Operations, "p:", database: 2, null, default));
         await FirecloudLines.ExportAsync(client, KeyRange.Prefix("p:"), lines);
 
-        var rows = Encoding.UTF8.GetString(lines.ToArray()).TrimEnd().Split('\n').Select(line => JsonNode.Parse(line)!);
+        var rows = Encoding.UTF8.GetString(lines.ToArray()).TrimEnd().Split('\n')[1..^1].Select(line => JsonNode.Parse(line)!);
         Assert.Equal(["p:0@", "p:1@1", "p:15@15"], rows.Select(row => $"{row["key"]}@{row["database"]}"));
     }
 

@@ -12,8 +12,10 @@ namespace Firecloud.Host.Commands.Backups;
 
 /// <summary>Runs <c>import --follow</c>. Each method returns a function that prints the result.</summary>
 internal sealed class FollowCommand(
+    RedisSession session,
     RedisKeys redis,
     ClusterKeys keys,
+    CopiedKeys copied,
     ClusterView cluster,
     TransferPolicy policy,
     bool json,
@@ -30,22 +32,26 @@ internal sealed class FollowCommand(
     private readonly TimeSpan _statusInterval = TimeSpan.FromSeconds(json ? 1 : 5);
 
     /// <summary>Copies all keys, and then their changes until the switch. Nothing is written after it.</summary>
-    public async Task<Func<int>> RunAsync(
-        FirecloudClient client,
-        RedisSession session,
-        TransferCommand firstCopy,
-        SwitchRequest request
-    )
+    public async Task<Func<int>> RunAsync(FirecloudClient client, TransferCommand firstCopy, SwitchRequest request)
     {
         keys.ThrowIfReadOnly();
         using var changes = new RedisChanges(session);
-        var mirror = new ClusterMirror(client, keys, stop);
+        await using var clusterChanges = new ClusterChanges(client, redis.Prefixes);
+        var mirror = new ClusterMirror(client, keys, clusterChanges, copied, stop);
         var follower = new RedisFollower(redis, changes, mirror, each => each.GetError(cluster.Limits, keys), stop);
         try
         {
-            await follower.StartAsync(async () => (await firstCopy.RunAsync(redis, keys, cluster.Limits))());
+            await follower.StartAsync(async () => (await firstCopy.RunAsync(redis, keys, cluster.Limits, copied))());
+            if (keys.KeptKeys.FirstOrDefault() is { } created)
+                throw new ForeignWriteException(new Key(created));
+            await clusterChanges.StartAsync(stop);
             await ShowProgressAsync(progress => mirror.LoadAsync(new ProgressStep("index", progress)));
             await FollowAsync(client, follower, request);
+        }
+        catch (ForeignWriteException e)
+        {
+            return () =>
+                Printer.PrintFailure("stopped", $"{e.Message} Its write was kept. {RestartAdvice}", json, ExitCodes.Unknown);
         }
         catch (Exception e) when (firstCopy.HasStartedWriting && IsExpected(e))
         {
@@ -60,9 +66,12 @@ internal sealed class FollowCommand(
     /// <summary>Lists the differences that the lag of a running follower does not explain.</summary>
     public async Task<Func<int>> VerifyAsync()
     {
-        using var transfer = new Transfer(redis, keys, stop);
+        using var transfer = new Transfer(redis, keys, stop) { Copied = copied };
         await ShowProgressAsync(progress => transfer.CompareAsync(cluster.Limits, TimeProvider.System, progress));
-        var findings = transfer.ReadFindings().ToList();
+        var findings = transfer
+            .ReadFindings()
+            .Where(each => !policy.IgnoresForeignKeys || each.Reason != Transfer.ForeignReason)
+            .ToList();
         var different = findings
             .Where(each => each.Status != KeyStatus.Unsupported)
             .Select(each => new Key(each.Key))
@@ -85,7 +94,6 @@ internal sealed class FollowCommand(
     private static bool IsExpected(Exception e) =>
         e
             is FirecloudException
-                or ForeignWriteException
                 or BadInputException
                 or OperationCanceledException
                 or UnauthorizedAccessException
@@ -116,6 +124,8 @@ internal sealed class FollowCommand(
             do
             {
                 await work.WaitAsync(PollInterval).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                while (session.LostConnections.TryDequeue(out var loss))
+                    PrintStatus(follower, request, loss);
                 if (sinceStatus.Elapsed < _statusInterval)
                     continue;
                 PrintStatus(follower, request);
@@ -138,16 +148,16 @@ internal sealed class FollowCommand(
             : $"{Printer.FormatCount(follower.Unsupported.Count, "key")} cannot be copied. Delete or change the listed keys in Redis.";
     }
 
-    private void PrintStatus(RedisFollower follower, SwitchRequest request)
+    private void PrintStatus(RedisFollower follower, SwitchRequest request, string? loss = null)
     {
-        var state = follower.State;
+        var state = loss is null ? follower.State : FollowerState.Reconnecting;
         var lagMs = (long)follower.Lag.TotalMilliseconds;
         var unsupported = follower.Unsupported.Count;
         var advice = state switch
         {
             FollowerState.Following => $"To switch, stop the application, and then {request.Instruction}.",
             FollowerState.Comparing => "Changes may have been missed, so all keys are compared.",
-            FollowerState.Reconnecting => "Redis is unreachable.",
+            FollowerState.Reconnecting => loss ?? "Redis is unreachable.",
             _ => "A database was flushed or swapped. That is copied after the next write on Redis, or at the switch.",
         };
         var counts = Printer.FormatCount(follower.CopiedChanges, "change") + " copied";
@@ -160,7 +170,8 @@ internal sealed class FollowCommand(
             ("status", state.ToString().ToLowerInvariant()),
             ("lagMs", lagMs),
             ("changes", follower.CopiedChanges),
-            ("unsupported", unsupported)
+            ("unsupported", unsupported),
+            ("message", advice)
         );
     }
 

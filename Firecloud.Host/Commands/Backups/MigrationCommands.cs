@@ -43,11 +43,37 @@ internal static partial class MigrationCommands
     };
     private static readonly Option<bool> Overwrite = new("--overwrite")
     {
-        Description = "Replace the keys that are different in the target. JSON Lines always replace them.",
+        Description = "Replace the keys that are different in the target.",
     };
     private static readonly Option<bool> Delete = new("--delete-extra")
     {
-        Description = "Delete the keys that only the target has, within the prefixes or databases.",
+        Description = "Delete the keys that an earlier run on this machine has copied, and that the source no longer has.",
+    };
+    private static readonly Option<string[]> DeleteForeign = new("--delete-foreign")
+    {
+        Description = "With --delete-extra, also delete the extra keys of unknown origin that have this prefix. Can be repeated.",
+        HelpName = "PREFIX",
+        Arity = ArgumentArity.OneOrMore,
+        Validators =
+        {
+            result =>
+            {
+                // An empty prefix can be a variable that is not set.
+                if (result.Tokens.Any(token => token.Value is "" or [.., '*']))
+                    result.AddError(
+                        "--delete-foreign needs a prefix without wildcards, such as blog:. See also --delete-all-foreign."
+                    );
+            },
+        },
+    };
+    private static readonly Option<bool> DeleteAllForeign = new("--delete-all-foreign")
+    {
+        Description =
+            "With --delete-extra, delete all extra keys within the prefixes or databases, even those of other applications.",
+    };
+    private static readonly Option<bool> IgnoreForeign = new("--ignore-foreign")
+    {
+        Description = "Keep the extra keys of unknown origin, and do not count them as differences.",
     };
     private static readonly Option<bool> Follow = new("--follow")
     {
@@ -59,7 +85,17 @@ internal static partial class MigrationCommands
         Description = "With --follow, switch when this file is created, instead of reading standard input.",
         HelpName = "FILE",
     };
-    private static readonly Option<bool>[] Comparison = [DryRun, Verify, Skip, Overwrite, Delete];
+    private static readonly Option[] Comparison =
+    [
+        DryRun,
+        Verify,
+        Skip,
+        Overwrite,
+        Delete,
+        DeleteForeign,
+        DeleteAllForeign,
+        IgnoreForeign,
+    ];
 
     public static Command CreateExport()
     {
@@ -148,6 +184,13 @@ internal static partial class MigrationCommands
             // Without this check, an export to HOST:PORT would create a file with that name and report success.
             if (ServerAddress().IsMatch(text))
                 result.AddError("The argument looks like an address. Specify redis://HOST:PORT, or start a file name with ./");
+            if (!IsSpecified(result, Delete) && (IsSpecified(result, DeleteForeign) || IsSpecified(result, DeleteAllForeign)))
+                result.AddError("--delete-foreign and --delete-all-foreign only extend --delete-extra. Add it.");
+            if (
+                IsSpecified(result, DeleteAllForeign)
+                && (IsSpecified(result, IgnoreForeign) || IsSpecified(result, DeleteForeign))
+            )
+                result.AddError("--delete-all-foreign keeps no key. Omit it, or omit --ignore-foreign and --delete-foreign.");
             var isRedis = RedisOptions.IsUrl(text);
             foreach (var option in isRedis ? forFile.Except(forRedis) : forRedis.Except(forFile))
             {
@@ -170,6 +213,11 @@ internal static partial class MigrationCommands
         {
             Verifies = parsed.GetValue(Verify),
             DeletesExtraKeys = parsed.GetValue(Delete),
+            DeletablePrefixes = Array.ConvertAll(
+                parsed.GetValue(DeleteAllForeign) ? [""] : parsed.GetValue(DeleteForeign) ?? [],
+                Encoding.UTF8.GetBytes
+            ),
+            IgnoresForeignKeys = parsed.GetValue(IgnoreForeign),
         };
 
     private static Task<int> CopyRedisAsync(ParseResult parsed, string url, bool isExport, CancellationToken stop)
@@ -185,15 +233,34 @@ internal static partial class MigrationCommands
                 var (connection, databases) = RedisOptions.Parse(parsed, url);
                 using var session = new RedisSession(connection);
                 await session.ConnectAsync().WaitAsync(stop);
-                var redis = new RedisKeys(session, databases, cluster.Limits) { IsTarget = isExport };
+                if (!isExport)
+                {
+                    await foreach (var caveat in session.FindCaveatsAsync())
+                        Printer.PrintError(caveat);
+                }
+                var redis = new RedisKeys(session, databases, cluster.Limits)
+                {
+                    IsTarget = isExport,
+                    ChecksCounts = policy is { Verifies: true, Follows: false },
+                };
                 // Redis keys have no versions, so importing them never raises the epoch.
-                var keys = new ClusterKeys(client, cluster, stop) { Prefixes = redis.Prefixes, IsSource = isExport };
+                var keys = new ClusterKeys(client, cluster, stop)
+                {
+                    Prefixes = redis.Prefixes,
+                    IsSource = isExport,
+                    KeepsExistingKeys = !policy.Overwrites,
+                };
+                var copied = new CopiedKeys($"{policy.StepName} {cluster.ClusterId} {redis.Identity}", Printer.PrintError);
+                // An export carries back the deletions of imported keys. An import never adopts the keys of an export, which may
+                // belong to other applications.
+                if (isExport)
+                    copied.Include($"import {cluster.ClusterId} {redis.Identity}");
                 if (!policy.Follows)
-                    return await transfer.RunAsync(isExport ? keys : redis, isExport ? redis : keys, cluster.Limits);
-                var follow = new FollowCommand(redis, keys, cluster, policy, IsJson(parsed), stop);
+                    return await transfer.RunAsync(isExport ? keys : redis, isExport ? redis : keys, cluster.Limits, copied);
+                var follow = new FollowCommand(session, redis, keys, copied, cluster, policy, IsJson(parsed), stop);
                 return policy.Verifies
                     ? await follow.VerifyAsync()
-                    : await follow.RunAsync(client, session, transfer, new SwitchRequest(parsed.GetValue(SwitchFile)));
+                    : await follow.RunAsync(client, transfer, new SwitchRequest(parsed.GetValue(SwitchFile)));
             }
         );
     }
@@ -201,10 +268,8 @@ internal static partial class MigrationCommands
     private static Task<int> ImportFileAsync(ParseResult parsed, string name, CancellationToken stop)
     {
         var isLines = !parsed.GetValue(Etcd);
-        var policy = ReadPolicy(parsed);
-        // Comparing reads the whole target even for a small file, so a JSON Lines import compares only if an option requires it.
-        if (isLines)
-            policy = policy with { Overwrites = true, Compares = Comparison.Except([Overwrite]).Any(parsed.GetValue) };
+        var needsAllKeys = Comparison.Except([Overwrite]).Any(option => IsSpecified(parsed.CommandResult, option));
+        var policy = ReadPolicy(parsed) with { OnlyWritesLines = isLines && !needsAllKeys };
         var transfer = new TransferCommand(policy, IsJson(parsed), stop);
         return BackupCommands.ConnectAndRunAsync(
             parsed,
@@ -215,24 +280,23 @@ internal static partial class MigrationCommands
                 await using var input = OpenInput(name);
                 var prefix = Encoding.UTF8.GetBytes(parsed.GetValue(AddPrefix) ?? "");
                 ITransferSource source = isLines
-                    ? new LinesSource(input, cluster.Limits, stop) { Prefix = prefix, IsCompared = policy.Compares }
+                    ? new LinesSource(input, cluster.Limits, stop) { Prefix = prefix, IsCompared = needsAllKeys }
                     : new EtcdSource(input, prefix, stop);
                 var target = new ClusterKeys(client, cluster, stop)
                 {
                     Prefixes = (source as LinesSource)?.StoredPrefixes ?? [prefix],
                     IgnoresVersions = parsed.GetValue(IgnoreVersions),
+                    KeepsExistingKeys = !policy.Overwrites,
                 };
                 try
                 {
-                    return await transfer.RunAsync(source, target, cluster.Limits, canReadTwice: input.CanSeek);
+                    return await transfer.RunAsync(source, target, cluster.Limits);
                 }
-                catch (ImportLineException e)
+                catch (Exception e) when (e is ImportLineException or BackupFileException)
                 {
-                    var (status, consequence, code) = target.MayHaveChanged
-                        ? ("unknown", "All preceding keys were imported.", ExitCodes.Unknown)
-                        : ("refused", "No keys were written.", ExitCodes.BadInput);
-                    var hint = e.Line == 1 ? $" {OtherFormats}" : "";
-                    return () => Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}{hint}", IsJson(parsed), code);
+                    var hint = e is ImportLineException { Line: 1 } ? $" {OtherFormats}" : "";
+                    var origin = name == BackupStreams.Name ? "Standard input" : name;
+                    throw new BackupFileException($"{origin}: {e.Message} No keys were written.{hint}", e);
                 }
             }
         );
@@ -263,7 +327,7 @@ internal static partial class MigrationCommands
         var path = Path.GetFullPath(name);
         if (Path.Exists(path))
             throw PartialFile.AlreadyExistsError(path);
-        // Write to a temporary file first, because a truncated export cannot be distinguished from a complete export.
+        // Write to a temporary file first, so that a failure leaves no truncated export behind.
         using var file = new PartialFile(Path.GetDirectoryName(path)!);
         var keys = await write(file.Stream);
         file.Complete(path);

@@ -106,6 +106,7 @@ internal static class RestoreCommand
         var policy = new TransferPolicy("restore", parsed.GetValue(DryRun), parsed.GetValue(Skip), parsed.GetValue(Overwrite))
         {
             Unlisted = KeyStatus.Extra,
+            KeepsDifferentKeys = true,
         };
         var transfer = new TransferCommand(policy, parsed.GetValue(ClientCommands.JsonOption), stop);
         return BackupCommands.ConnectAndRunAsync(

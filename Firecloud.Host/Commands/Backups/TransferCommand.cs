@@ -9,13 +9,23 @@ namespace Firecloud.Host.Commands.Backups;
 /// <summary>Determines what a <see cref="TransferCommand"/> reports and changes.</summary>
 internal sealed record TransferPolicy(string StepName, bool IsDryRun, bool SkipsUnsupported, bool Overwrites)
 {
-    public bool Compares { get; init; } = true;
+    /// <summary>Gets a value indicating whether the command only writes JSON lines, so that no other keys matter.</summary>
+    public bool OnlyWritesLines { get; init; }
+
+    /// <summary>Gets a value indicating whether different keys are kept and reported, instead of causing a refusal.</summary>
+    public bool KeepsDifferentKeys { get; init; }
 
     public bool Verifies { get; init; }
 
     public bool DeletesExtraKeys { get; init; }
 
-    /// <summary>Gets a value indicating whether a follower takes over all keys of the target afterwards.</summary>
+    /// <inheritdoc cref="Transfer.DeletablePrefixes"/>
+    public IReadOnlyList<byte[]> DeletablePrefixes { get; init; } = [];
+
+    /// <summary>Gets a value indicating whether the extra keys of unknown origin are neither differences nor deleted.</summary>
+    public bool IgnoresForeignKeys { get; init; }
+
+    /// <summary>Gets a value indicating whether a follower takes over the copied keys afterwards.</summary>
     public bool Follows { get; init; }
 
     /// <summary>Gets the status of the keys that a dry run counts but does not list.</summary>
@@ -28,13 +38,19 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
     public bool HasStartedWriting { get; private set; }
 
     /// <summary>Returns a function that prints the summary and returns the exit code.</summary>
-    public async Task<Func<int>> RunAsync(ITransferSource from, ITransferTarget to, SizeLimits limits, bool canReadTwice = false)
+    public async Task<Func<int>> RunAsync(ITransferSource from, ITransferTarget to, SizeLimits limits, CopiedKeys? copied = null)
     {
-        using var transfer = new Transfer(from, to, stop);
-        if (policy.Compares)
-            await ShowProgressAsync(json, progress => transfer.CompareAsync(limits, TimeProvider.System, progress), stop);
-        else if (canReadTwice)
+        using var transfer = new Transfer(from, to, stop)
+        {
+            Copied = copied,
+            DeletablePrefixes = policy.DeletablePrefixes,
+            FindsExtraKeys = !policy.OnlyWritesLines,
+        };
+        // Without a comparison, an import can also replace a corrupt collection.
+        if (policy is { OnlyWritesLines: true, Overwrites: true })
             await ShowProgressAsync(json, transfer.CheckAsync, stop);
+        else
+            await ShowProgressAsync(json, progress => transfer.CompareAsync(limits, TimeProvider.System, progress), stop);
         return await ReportAndWriteAsync(transfer, to);
     }
 
@@ -50,42 +66,21 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
 
     private async Task<Func<int>> ReportAndWriteAsync(Transfer transfer, ITransferTarget target)
     {
-        foreach (var (status, key, reason) in transfer.ReadFindings())
-        {
-            var needsConsent = status == KeyStatus.Unsupported || (status == KeyStatus.Different && !policy.Overwrites);
-            if (policy.Verifies || needsConsent || (policy.IsDryRun && status != policy.Unlisted))
-                Printer.PrintFinding(json, GetName(status), key, reason);
-        }
-        var different = transfer.Count(KeyStatus.Different);
-        var extra = transfer.Count(KeyStatus.Extra);
-        var toWrite = transfer.SelectedKeys;
-        var unaccepted = policy.SkipsUnsupported ? 0 : transfer.Count(KeyStatus.Unsupported);
+        PrintFindings(transfer);
         if (policy.Verifies)
         {
-            var total = toWrite + extra + unaccepted;
+            var extra = policy.IgnoresForeignKeys ? transfer.DeletableKeys : transfer.Count(KeyStatus.Extra);
+            var total =
+                transfer.Count(KeyStatus.Missing) + transfer.Count(KeyStatus.Different) + extra + CountUnaccepted(transfer);
             var code = total == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
             return () => PrintSummary(transfer, code, $"Found {Printer.FormatCount(total, "difference")}");
         }
-
-        List<string> refusals = [];
-        if (unaccepted > 0)
-            refusals.Add($"{Printer.FormatCount(unaccepted, "key")} cannot be copied. To accept that, add --skip-unsupported.");
-        if (different > 0 && !policy.Overwrites && !target.KeepsExistingKeys)
-            refusals.Add($"{Printer.FormatCount(different, "key")} would be replaced. To accept that, add --overwrite.");
-        if (policy.DeletesExtraKeys && extra > 0 && toWrite + transfer.Count(KeyStatus.Equal) == 0)
-            refusals.Add("The source has no keys to copy, so --delete-extra would delete all keys. Check the source.");
-        if (policy.Follows && extra > 0 && !policy.DeletesExtraKeys)
-            refusals.Add(
-                $"Following would delete {Printer.FormatCount(extra, "extra key")}. To accept that, add --delete-extra."
-            );
-        // The application may have deleted the missing keys since an earlier switch.
-        if (policy.Follows && different == 0 && toWrite > 0 && transfer.Count(KeyStatus.Equal) > 0 && !policy.Overwrites)
-            refusals.Add("The cluster has the keys of an earlier import. If the application still uses Redis, add --overwrite.");
-        if (refusals.Count > 0)
+        if (GetRefusals(transfer).ToList() is [_, ..] refusals)
             throw new FirecloudRefusedException($"No keys were written. {string.Join(' ', refusals)}");
 
-        var deleted = policy.DeletesExtraKeys ? extra : 0;
-        var kept = target.KeepsExistingKeys ? different : 0;
+        var toWrite = transfer.SelectedKeys;
+        var deleted = policy.DeletesExtraKeys ? transfer.DeletableKeys : 0;
+        var kept = target.KeepsExistingKeys ? transfer.Count(KeyStatus.Different) : 0;
         if (policy.IsDryRun)
         {
             await transfer.CheckTargetAsync(policy.DeletesExtraKeys);
@@ -95,22 +90,74 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
         await ShowProgressAsync(json, progress => transfer.WriteAsync(policy.StepName, policy.DeletesExtraKeys, progress), stop);
         // A key that is in use, such as a queue, can be absent during the comparison and exist again a moment later.
         foreach (var key in target.KeptKeys)
-            Printer.PrintFinding(json, GetName(KeyStatus.Different), key, "The key was created during the restore.");
+            Printer.PrintFinding(json, GetName(KeyStatus.Different), key, $"The key was created during the {policy.StepName}.");
         var written = Printer.FormatCount(toWrite - target.KeptKeys.Count, "key");
-        if (policy.Compares)
+        if (!policy.OnlyWritesLines || target.KeptKeys.Count > 0)
             return () => PrintChanges(transfer, kept + target.KeptKeys.Count, $"Wrote {written} and deleted {deleted}");
-        var lines = transfer.WrittenRecords;
+        var lines = transfer.SourceRecords;
         return () =>
             Printer.PrintResult(json, ExitCodes.Success, $"Imported {Printer.FormatCount(lines, "line")}", ("lines", lines));
     }
 
+    private void PrintFindings(Transfer transfer)
+    {
+        foreach (var (status, key, reason) in transfer.ReadFindings())
+        {
+            var isForeign = reason == Transfer.ForeignReason;
+            if (isForeign && policy.IgnoresForeignKeys)
+                continue;
+            var needsConsent =
+                status == KeyStatus.Unsupported
+                || (status == KeyStatus.Different && !policy.Overwrites)
+                || (isForeign && IsOriginInDoubt(transfer));
+            if (policy.Verifies || needsConsent || (policy.IsDryRun && status != policy.Unlisted))
+                Printer.PrintFinding(json, GetName(status), key, reason);
+        }
+    }
+
+    private IEnumerable<string> GetRefusals(Transfer transfer)
+    {
+        var different = transfer.Count(KeyStatus.Different);
+        var equal = transfer.Count(KeyStatus.Equal);
+        var missing = transfer.Count(KeyStatus.Missing);
+        if (CountUnaccepted(transfer) is > 0 and var unaccepted)
+            yield return $"{Printer.FormatCount(unaccepted, "key")} cannot be copied. To accept that, add --skip-unsupported.";
+        if (different > 0 && !policy.Overwrites && !policy.KeepsDifferentKeys)
+            yield return $"{Printer.FormatCount(different, "key")} would be replaced. To accept that, add --overwrite.";
+        if (policy.DeletesExtraKeys && transfer.DeletableKeys > 0 && different + equal + missing == 0)
+            yield return "The source has no keys to copy, so --delete-extra would delete all keys. Check the source.";
+        if (IsOriginInDoubt(transfer))
+            yield return $"{Printer.FormatCount(transfer.ForeignKeys, "extra key")} may belong to another application, because no "
+                + "earlier copy from this source is known. To keep them, add --ignore-foreign. To delete those that have a "
+                + "prefix, add --delete-foreign PREFIX.";
+        if (!policy.Follows)
+            yield break;
+        if (transfer.DeletableKeys > 0 && !policy.DeletesExtraKeys)
+            yield return $"The source no longer has {Printer.FormatCount(transfer.DeletableKeys, "key")} of an earlier import. "
+                + "To delete only those, add --delete-extra.";
+        // The application may have deleted the missing keys and created the extra ones since an earlier switch.
+        if (different == 0 && equal > 0 && missing + transfer.ForeignKeys > 0 && !policy.Overwrites)
+            yield return "The cluster has the keys of an earlier import. If the application still uses Redis, add --overwrite.";
+    }
+
+    private long CountUnaccepted(Transfer transfer) => policy.SkipsUnsupported ? 0 : transfer.Count(KeyStatus.Unsupported);
+
+    // Without a list of the copied keys, neither deleting nor keeping an extra key is known to be right.
+    private bool IsOriginInDoubt(Transfer transfer) =>
+        policy is { DeletesExtraKeys: true, DeletablePrefixes: [], IgnoresForeignKeys: false }
+        && transfer is { ForeignKeys: > 0, Copied: not { HasHistory: true } };
+
     private int PrintChanges(Transfer transfer, long keptKeys, string text)
     {
+        if (transfer.ForeignKeys > 0 && (policy.DeletesExtraKeys || policy.Follows))
+            text += $"\nKept {Printer.FormatCount(transfer.ForeignKeys, "extra key")} of unknown origin";
         if (keptKeys == 0)
             return PrintSummary(transfer, ExitCodes.Success, text);
-        var advice =
-            $"The backup's version of {Printer.FormatCount(keptKeys, "existing key")} is not restored. "
-            + "To restore it under another name, use --add-prefix with an unused prefix, such as restored:";
+        var keys = Printer.FormatCount(keptKeys, "existing key");
+        var advice = policy.KeepsDifferentKeys
+            ? $"The backup's version of {keys} is not restored. "
+                + "To restore it under another name, use --add-prefix with an unused prefix, such as restored:"
+            : $"The source's version of {keys} is not imported. To replace them, add --overwrite.";
         return PrintSummary(transfer, ExitCodes.KeysKept, $"{text}\n{advice}");
     }
 
@@ -120,6 +167,11 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
             (Name: GetName(each), Keys: (JsonNode?)transfer.Count(each))
         );
         var comparison = string.Join(", ", counts.Select(count => $"{count.Keys} {count.Name}"));
-        return Printer.PrintResult(json, code, $"Compared the keys: {comparison}\n{text}", counts);
+        return Printer.PrintResult(
+            json,
+            code,
+            $"Compared the keys: {comparison}\n{text}",
+            [.. counts, ("foreign", transfer.ForeignKeys)]
+        );
     }
 }

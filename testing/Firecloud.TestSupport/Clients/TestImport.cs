@@ -3,7 +3,7 @@ using Firecloud.Host.Backup;
 
 namespace Firecloud.TestSupport.Clients;
 
-/// <summary>Runs the steps of <c>firecloud import</c> in the test process.</summary>
+/// <summary>Runs the steps of <c>firecloud import --overwrite</c> in the test process.</summary>
 internal static class TestImport
 {
     /// <summary>Imports JSON lines, and returns their number.</summary>
@@ -17,9 +17,8 @@ internal static class TestImport
         var cluster = await ClusterView.FetchAsync(client, default);
         var target = new ClusterKeys(client, cluster, default) { IgnoresVersions = ignoreVersions };
         using var transfer = new Transfer(new LinesSource(input, cluster.Limits, default), target, default);
-        if (input.CanSeek)
-            await transfer.CheckAsync(progress);
+        await transfer.CheckAsync(progress);
         await transfer.WriteAsync("import", deletesExtraKeys: false, progress);
-        return transfer.WrittenRecords;
+        return transfer.SourceRecords;
     }
 }
