@@ -35,19 +35,21 @@ internal sealed class KernelDrops(IPEndPoint local, string? file = null)
     {
         if (!_isAvailable)
             return -1;
+        var total = -1L;
         try
         {
+            // A SendingSocket can have the same address, and drops nothing.
             foreach (var line in File.ReadLines(_file))
             {
                 if (line.Contains(_local, StringComparison.Ordinal) && Parse(line, _local) is { } drops)
-                    return drops;
+                    total = Math.Max(total, 0) + drops;
             }
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             // The file is unavailable in sandboxes without /proc.
         }
-        return -1;
+        return total;
     }
 
     /// <summary>

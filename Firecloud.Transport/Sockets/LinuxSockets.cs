@@ -14,8 +14,18 @@ internal static class LinuxSockets
     /// <summary>The error code EINTR, which means that the call was interrupted and should be retried.</summary>
     public const int Interrupted = 4;
 
+    /// <summary>The error code EAGAIN, which a send returns if the socket's send buffer is full.</summary>
+    public const int WouldBlock = 11;
+
+    public const int LevelSocket = 1; // SOL_SOCKET
+
+    private const int ReusePort = 15; // SO_REUSEPORT
+    private const int AttachReusePortProgram = 51; // SO_ATTACH_REUSEPORT_CBPF
     private const int DontWait = 0x40; // MSG_DONTWAIT
     private const int WaitForOne = 0x10000; // MSG_WAITFORONE blocks only until the first datagram arrives.
+
+    // One struct sock_filter with the instruction BPF_RET | BPF_K and the operand 0.
+    private static readonly ulong[] ReturnZeroProgram = CreatePinned(0x06);
 
     /// <summary>Returns true if sendmmsg and recvmmsg are both available for a socket.</summary>
     public static bool IsSupported(SafeSocketHandle socket)
@@ -34,14 +44,39 @@ internal static class LinuxSockets
     }
 
     /// <summary>Sends datagrams in order and stops at the first failure.</summary>
-    /// <param name="socket">The UDP socket. The call blocks while its send buffer is full.</param>
+    /// <param name="socket">The UDP socket. The call fails instead of blocking if its send buffer is full.</param>
     /// <param name="table">The table that describes the datagrams.</param>
     /// <param name="first">The index of the first datagram to send.</param>
     /// <param name="count">The number of datagrams to send, which must be at least 1.</param>
     /// <returns>The number of datagrams sent, or -1 if the first datagram failed.</returns>
     /// <exception cref="ObjectDisposedException">The socket is closed.</exception>
     public static int Send(SafeSocketHandle socket, DatagramTable table, int first, int count) =>
-        SendMany(socket, table.GetPointer(first), (uint)count, 0);
+        SendMany(socket, table.GetPointer(first), (uint)count, DontWait);
+
+    /// <summary>Sends one datagram, and fails instead of blocking if the send buffer is full.</summary>
+    /// <returns>1, or -1 if the datagram failed.</returns>
+    /// <exception cref="ObjectDisposedException">The socket is closed.</exception>
+    public static int Send(SafeSocketHandle socket, ReadOnlySpan<byte> datagram, SocketAddress to)
+    {
+        ref var address = ref MemoryMarshal.GetReference(to.Buffer.Span);
+        var bytes = SendTo(socket, ref MemoryMarshal.GetReference(datagram), datagram.Length, DontWait, ref address, to.Size);
+        return bytes < 0 ? -1 : 1;
+    }
+
+    /// <summary>Lets other sockets of this user bind to the socket's address, if they have the same option.</summary>
+    public static void AllowSharedPort(Socket socket) =>
+        socket.SetRawSocketOption(LevelSocket, ReusePort, BitConverter.GetBytes(1));
+
+    /// <summary>
+    /// Delivers all datagrams for a shared port to the socket that was bound first, instead of distributing them (see
+    /// SO_ATTACH_REUSEPORT_CBPF in socket(7)).
+    /// </summary>
+    public static void DeliverToFirstSocket(Socket socket)
+    {
+        // A struct sock_fprog consists of the number of instructions and their address.
+        ReadOnlySpan<long> program = [ReturnZeroProgram.Length, Marshal.UnsafeAddrOfPinnedArrayElement(ReturnZeroProgram, 0)];
+        socket.SetRawSocketOption(LevelSocket, AttachReusePortProgram, MemoryMarshal.AsBytes(program));
+    }
 
     /// <summary>Blocks until a datagram arrives, and also reads any other datagrams that are available.</summary>
     /// <returns>The number of datagrams received, or -1 on an error.</returns>
@@ -49,9 +84,19 @@ internal static class LinuxSockets
     public static int Receive(SafeSocketHandle socket, DatagramTable table, int count) =>
         ReceiveMany(socket, table.GetPointer(0), (uint)count, WaitForOne, 0);
 
+    private static ulong[] CreatePinned(ulong value)
+    {
+        var array = GC.AllocateArray<ulong>(1, pinned: true);
+        array[0] = value;
+        return array;
+    }
+
     // DllImport is used because LibraryImport requires unsafe code, which this project does not allow.
     [DllImport("libc", EntryPoint = "sendmmsg", SetLastError = true)]
     private static extern int SendMany(SafeSocketHandle socket, nint messages, uint count, int flags);
+
+    [DllImport("libc", EntryPoint = "sendto", SetLastError = true)]
+    private static extern nint SendTo(SafeSocketHandle socket, ref byte data, nint length, int flags, ref byte to, int toLength);
 
     [DllImport("libc", EntryPoint = "recvmmsg", SetLastError = true)]
     private static extern int ReceiveMany(SafeSocketHandle socket, nint messages, uint count, int flags, nint timeout);

@@ -9,7 +9,6 @@ namespace Firecloud.Transport.Sockets;
 
 internal sealed class UdpSocket : IDisposable
 {
-    private const int LevelSocket = 1; // SOL_SOCKET on Linux.
     private const int SendBufferForce = 32; // SO_SNDBUFFORCE can exceed net.core.wmem_max and requires CAP_NET_ADMIN.
     private const int ReceiveBufferForce = 33; // SO_RCVBUFFORCE can exceed net.core.rmem_max and requires CAP_NET_ADMIN.
     private const int Timestamp = 29; // SO_TIMESTAMP reports the arrival time of each datagram.
@@ -26,6 +25,7 @@ internal sealed class UdpSocket : IDisposable
     private const int ClosePollIntervalUs = 100_000;
 
     private readonly Socket _socket;
+    private readonly SendingSocket _sending;
     private volatile bool _closed;
     private long _sendErrors;
     private long _sendCalls;
@@ -39,11 +39,12 @@ internal sealed class UdpSocket : IDisposable
     public UdpSocket(IPEndPoint local, int receiveBufferBytes, int sendBufferBytes)
     {
         _socket = new Socket(local.AddressFamily, SocketType.Dgram, ProtocolType.Udp);
+        _sending = new SendingSocket(_socket, () => CreateSender(local.AddressFamily, sendBufferBytes));
         try
         {
-            SetBufferSize(ReceiveBufferForce, SocketOptionName.ReceiveBuffer, receiveBufferBytes);
-            SetBufferSize(SendBufferForce, SocketOptionName.SendBuffer, sendBufferBytes);
-            IsFragmentationDisabled = TryDisableFragmentation();
+            SetBufferSize(_socket, ReceiveBufferForce, SocketOptionName.ReceiveBuffer, receiveBufferBytes);
+            SetBufferSize(_socket, SendBufferForce, SocketOptionName.SendBuffer, sendBufferBytes);
+            IsFragmentationDisabled = TryDisableFragmentation(_socket);
             if (OperatingSystem.IsWindows())
                 IgnoreResets();
             _socket.Bind(local);
@@ -180,6 +181,66 @@ internal sealed class UdpSocket : IDisposable
     /// <summary>Sends a datagram. Errors are only counted, because the higher layers handle them like packet loss.</summary>
     public void Send(ReadOnlySpan<byte> datagram, SocketAddress to)
     {
+        if (!SupportsBatching)
+        {
+            SendPortably(datagram, to);
+            return;
+        }
+        for (var done = 0; done == 0 && !_closed; )
+        {
+            var socket = _sending.Current;
+            try
+            {
+                done = CountFinished(socket, LinuxSockets.Send(socket.SafeHandle, datagram, to));
+            }
+            catch (ObjectDisposedException)
+            {
+                // Another thread has closed or replaced the socket.
+            }
+        }
+    }
+
+    /// <summary>Sends the datagrams of a batch and clears the batch. Datagrams that fail are counted and skipped.</summary>
+    public void Send(SendBatch batch)
+    {
+        for (var done = 0; done < batch.Count && !_closed; )
+        {
+            var socket = _sending.Current;
+            try
+            {
+                done += CountFinished(socket, LinuxSockets.Send(socket.SafeHandle, batch.Table, done, batch.Count - done));
+            }
+            catch (ObjectDisposedException)
+            {
+                // Another thread has closed or replaced the socket.
+            }
+        }
+        batch.Clear();
+    }
+
+    public void Dispose()
+    {
+        _closed = true;
+        _sending.Dispose();
+        _socket.Dispose();
+    }
+
+    // Returns the number of datagrams that need no further attempt after a send call has returned the given result.
+    private int CountFinished(Socket socket, int result)
+    {
+        var error = Marshal.GetLastPInvokeError();
+        Interlocked.Increment(ref _sendCalls);
+        if (result > 0)
+            return result;
+        if (error == LinuxSockets.Interrupted || (error == LinuxSockets.WouldBlock && _sending.TryReplace(socket)))
+            return 0;
+        // Skip only the datagram that failed, because the remaining datagrams may still succeed.
+        Interlocked.Increment(ref _sendErrors);
+        return 1;
+    }
+
+    private void SendPortably(ReadOnlySpan<byte> datagram, SocketAddress to)
+    {
         if (_closed)
             return;
         Interlocked.Increment(ref _sendCalls);
@@ -193,48 +254,21 @@ internal sealed class UdpSocket : IDisposable
         }
     }
 
-    /// <summary>Sends the datagrams of a batch and clears the batch. Datagrams that fail are counted and skipped.</summary>
-    public void Send(SendBatch batch)
+    private static Socket CreateSender(AddressFamily family, int bufferBytes)
     {
-        try
-        {
-            for (var done = 0; done < batch.Count && !_closed; )
-            {
-                Interlocked.Increment(ref _sendCalls);
-                var sent = LinuxSockets.Send(_socket.SafeHandle, batch.Table, done, batch.Count - done);
-                if (sent > 0)
-                    done += sent;
-                else if (Marshal.GetLastPInvokeError() != LinuxSockets.Interrupted)
-                {
-                    // Skip only the datagram that failed, because the remaining datagrams may still succeed.
-                    Interlocked.Increment(ref _sendErrors);
-                    done++;
-                }
-            }
-        }
-        catch (ObjectDisposedException)
-        {
-            // Another thread closed the socket concurrently.
-        }
-        finally
-        {
-            batch.Clear();
-        }
+        var socket = new Socket(family, SocketType.Dgram, ProtocolType.Udp);
+        SetBufferSize(socket, SendBufferForce, SocketOptionName.SendBuffer, bufferBytes);
+        TryDisableFragmentation(socket);
+        return socket;
     }
 
-    public void Dispose()
-    {
-        _closed = true;
-        _socket.Dispose();
-    }
-
-    private void SetBufferSize(int forceOption, SocketOptionName option, int requestedBytes)
+    private static void SetBufferSize(Socket socket, int forceOption, SocketOptionName option, int requestedBytes)
     {
         try
         {
             if (Platform.UsesLinuxApis)
             {
-                _socket.SetRawSocketOption(LevelSocket, forceOption, BitConverter.GetBytes(requestedBytes));
+                socket.SetRawSocketOption(LinuxSockets.LevelSocket, forceOption, BitConverter.GetBytes(requestedBytes));
                 return;
             }
         }
@@ -242,14 +276,14 @@ internal sealed class UdpSocket : IDisposable
         {
             // The process lacks CAP_NET_ADMIN, so fall back to the unprivileged socket option.
         }
-        SetLargestAccepted(requestedBytes, bytes => _socket.SetSocketOption(SocketOptionLevel.Socket, option, bytes));
+        SetLargestAccepted(requestedBytes, bytes => socket.SetSocketOption(SocketOptionLevel.Socket, option, bytes));
     }
 
     private void TryEnableTimestamps()
     {
         try
         {
-            _socket.SetRawSocketOption(LevelSocket, Timestamp, BitConverter.GetBytes(1));
+            _socket.SetRawSocketOption(LinuxSockets.LevelSocket, Timestamp, BitConverter.GetBytes(1));
         }
         catch (SocketException)
         {
@@ -257,16 +291,16 @@ internal sealed class UdpSocket : IDisposable
         }
     }
 
-    private bool TryDisableFragmentation()
+    private static bool TryDisableFragmentation(Socket socket)
     {
         try
         {
-            var isIpv6 = _socket.AddressFamily == AddressFamily.InterNetworkV6;
+            var isIpv6 = socket.AddressFamily == AddressFamily.InterNetworkV6;
             var (level, option) = isIpv6 ? (LevelIpv6, Ipv6MtuDiscover) : (LevelIp, MtuDiscover);
             if (Platform.UsesLinuxApis)
-                _socket.SetRawSocketOption(level, option, BitConverter.GetBytes(ProbeOnly));
+                socket.SetRawSocketOption(level, option, BitConverter.GetBytes(ProbeOnly));
             else
-                _socket.DontFragment = true;
+                socket.DontFragment = true;
             return true;
         }
         catch (Exception e) when (e is SocketException or NotSupportedException)

@@ -11,6 +11,7 @@ public sealed class KernelDropsTests : IDisposable
     private const string Table = """
            sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode ref pointer drops
           103: 0100007F:9C40 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 1036413 2 00000000aa9a6b48 12
+          104: 0200007F:9C40 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 1036416 2 00000000aa9a6b48 0
           104: 0200007F:9C40 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 1036414 2 00000000aa9a6b48 13
           105: 00000000:9C41 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 1036415 2 00000000aa9a6b48 14
           106: 0100007F:9C42 00000000:0000 07 00000000:00000000 00:00000000
@@ -22,7 +23,7 @@ public sealed class KernelDropsTests : IDisposable
 
     [Theory]
     [InlineData("127.0.0.1", 40_000, 12)]
-    [InlineData("127.0.0.2", 40_000, 13)]
+    [InlineData("127.0.0.2", 40_000, 13)] // A second socket with this address only sends.
     [InlineData("0.0.0.0", 40_001, 14)]
     [InlineData("127.0.0.1", 40_001, -1)] // The socket is not in the table.
     [InlineData("127.0.0.1", 40_002, -1)] // The table row for this socket is truncated.
