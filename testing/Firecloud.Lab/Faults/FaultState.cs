@@ -131,7 +131,7 @@ internal sealed class FaultState
         var running = _nodes[node] is NodeState.Up or NodeState.Starting;
         var (allowed, next) = fault.Kind switch
         {
-            FaultKind.Kill => (_nodes[node] != NodeState.Down, NodeState.Down),
+            FaultKind.Kill or FaultKind.Vanish => (_nodes[node] != NodeState.Down, NodeState.Down),
             FaultKind.Terminate or FaultKind.Remove => (running, NodeState.Down),
             FaultKind.Start => (_nodes[node] == NodeState.Down, NodeState.Starting),
             FaultKind.Replace => (_nodes[node] == NodeState.Down, NodeState.Starting),

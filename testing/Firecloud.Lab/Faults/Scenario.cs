@@ -22,6 +22,9 @@ internal enum FaultKind
     /// <summary>The node is killed with SIGKILL.</summary>
     Kill,
 
+    /// <summary>The node's machine loses power: it leaves the bridge until the node restarts.</summary>
+    Vanish,
+
     /// <summary>The node shuts down gracefully on SIGTERM.</summary>
     Terminate,
 
@@ -138,6 +141,9 @@ internal sealed record Scenario(
 
     /// <summary>Gets the number of additional clients that watch keys during the scenario.</summary>
     public int Watchers { get; init; }
+
+    /// <summary>Gets the number of additional machines with a .NET client, which vanish together with the first node.</summary>
+    public int ClientMachines { get; init; }
 
     /// <summary>Gets the number of accounts in the bank workload, or 0 if the scenario does not run that workload.</summary>
     public int BankAccounts { get; init; }

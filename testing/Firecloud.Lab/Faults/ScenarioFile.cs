@@ -87,6 +87,7 @@ internal static class ScenarioFile
             ["saturate", var number] => scenario with { SaturatingClients = (int)ParseNumber(number, 1, 1000) },
             ["locks", var number] => scenario with { Locks = (int)ParseNumber(number, 1, 100) },
             ["watchers", var number] => scenario with { Watchers = (int)ParseNumber(number, 1, 100) },
+            ["client-machines", var number] => scenario with { ClientMachines = (int)ParseNumber(number, 1, 20) },
             ["bank", var number] => scenario with { BankAccounts = (int)ParseNumber(number, 2, 1000) },
             ["final", "reads"] => scenario with { Strictness = Strictness.WritesAndReads },
             ["transit", var number, "ms"] => scenario with
@@ -97,8 +98,8 @@ internal static class ScenarioFile
             ["at", var number, .. { Length: > 0 } fault] => AddSteps(scenario, number, fault),
             _ => throw new ScenarioException(
                 $"Invalid line '{line.Trim()}'. Expected: about TEXT, target N ms, back N ms, timeout N ms, profile NAME, set KEY "
-                    + "VALUE, diagnosis TEXT, saturate N, locks N, watchers N, bank N, final reads, transit N ms, "
-                    + "at SECONDS FAULT …, or end SECONDS."
+                    + "VALUE, diagnosis TEXT, saturate N, locks N, watchers N, client-machines N, bank N, final reads, "
+                    + "transit N ms, at SECONDS FAULT …, or end SECONDS."
             ),
         };
 
@@ -128,6 +129,7 @@ internal static class ScenarioFile
         var kind = words[0] switch
         {
             "kill" => FaultKind.Kill,
+            "vanish" => FaultKind.Vanish,
             "term" => FaultKind.Terminate,
             "start" => FaultKind.Start,
             "restart" => FaultKind.Restart,
@@ -188,7 +190,7 @@ internal static class ScenarioFile
                 return [new Fault(FaultKind.Cut, text) { Arcs = [.. crossingArcs] }];
             default:
                 throw new ScenarioException(
-                    $"Invalid fault '{text}'. Valid faults: cut, heal, links, split, loss, kill, term, start, restart, pause, resume, starve, throttle, syncs, reads, delay, relieve, wipe, renew, promote, grow, shrink, remove, fill, free, clock."
+                    $"Invalid fault '{text}'. Valid faults: cut, heal, links, split, loss, kill, vanish, term, start, restart, pause, resume, starve, throttle, syncs, reads, delay, relieve, wipe, renew, promote, grow, shrink, remove, fill, free, clock."
                 );
         }
     }

@@ -1,6 +1,7 @@
 // Each node runs in its own network namespace and is connected to a bridge on which this process also has an address. Network
 // faults are iptables rules that drop packets at the receiver, by source address. Clients use the address of the bridge, so
-// faults never affect the link between a client and its node.
+// these rules never affect the link between a client and its node.
+using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Globalization;
 using System.Text;
@@ -17,6 +18,7 @@ internal sealed class LabNetwork : IAsyncDisposable
 
     private readonly int _members;
     private readonly string[] _rules;
+    private readonly ConcurrentDictionary<int, bool> _disconnected = [];
 
     private LabNetwork(LabSlot slot, int members)
     {
@@ -83,6 +85,23 @@ internal sealed class LabNetwork : IAsyncDisposable
                     _rules[member] = rules;
                 })
         );
+
+    /// <summary>Takes a machine off the bridge, as a loss of power does.</summary>
+    public async Task DisconnectAsync(int machine)
+    {
+        _disconnected[machine] = true;
+        await LabSlot.ConfigureAsync(Command.Program("ip", "link", "set", Slot.Link(machine), "down"));
+        // The members would forget the machine's hardware address by themselves, but only after up to a minute.
+        for (var member = 0; member < _members; member++)
+            await LabSlot.ConfigureAsync(Slot.InNamespace(member, "ip", "neighbor", "flush", "to", Address(machine)));
+    }
+
+    /// <summary>Connects a machine to the bridge again if it was disconnected.</summary>
+    public async Task ReconnectAsync(int machine)
+    {
+        if (_disconnected.TryRemove(machine, out _))
+            await LabSlot.ConfigureAsync(Command.Program("ip", "link", "set", Slot.Link(machine), "up"));
+    }
 
     public ValueTask DisposeAsync() => Delays?.DisposeAsync() ?? Slot.DisposeAsync();
 

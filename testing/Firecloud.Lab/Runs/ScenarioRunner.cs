@@ -67,6 +67,10 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                 scenario.Watchers > 0 && store is FirecloudStore watched
                     ? await LabWatchers.StartAsync(watched.ConnectAsync, scenario.Watchers, seed)
                     : null;
+            await using var clientMachines =
+                scenario.ClientMachines > 0 && store is FirecloudStore contacted
+                    ? await ClientMachines.StartAsync(contacted, scenario.ClientMachines)
+                    : null;
             var timeout = scenario.OperationTimeout ?? OperationTimeout;
             await using var bank =
                 scenario.BankAccounts > 0 && store is FirecloudStore banked
@@ -105,7 +109,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             health?.Start(() => load.NowUs);
             var earlierResets = CountInLogs(nodes, SessionReset);
             using var machine = new StallRecorder(network.Slot.WorkDirectory, () => load.NowUs);
-            var appliedFaults = await ApplyFaultsAsync(scenario, load, nodes, network, memberOfNode, stop);
+            var appliedFaults = await ApplyFaultsAsync(scenario, load, nodes, clientMachines, network, memberOfNode, stop);
             var endUs = load.NowUs;
             var exitedMembers = nodes.GetExitedMembers(_ => true);
             await load.StopAsync();
@@ -167,6 +171,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
         Scenario scenario,
         LabLoad load,
         LabNodes nodes,
+        ClientMachines? clientMachines,
         LabNetwork network,
         int[] memberOfNode,
         CancellationToken stop
@@ -183,6 +188,8 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             var beginUs = load.NowUs;
             foreach (var step in group)
                 state = state.With(step.Fault);
+            if (clientMachines is not null && group.Any(s => s.Fault.Kind == FaultKind.Vanish))
+                await clientMachines.VanishAsync();
             await Task.WhenAll([
                 network.ApplyAsync(state, memberOfNode),
                 .. group.SelectMany(s => s.Fault.Nodes).Distinct().Select(ApplyNodeFaultsAsync),

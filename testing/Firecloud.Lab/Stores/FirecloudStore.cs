@@ -10,13 +10,17 @@ using Firecloud.TestSupport.Processes;
 namespace Firecloud.Lab.Stores;
 
 /// <summary>
-/// Runs Firecloud.Host nodes with encryption, disk storage and otherwise default settings. Single-node clients use the Redis
-/// protocol.
+/// Runs Firecloud.Host nodes with encryption, disk storage, Linux's default socket buffers and otherwise default settings.
+/// Single-node clients use the Redis protocol.
 /// </summary>
 internal sealed class FirecloudStore : LabStore
 {
     public const int RespPort = 7379;
     public const string Secret = "jMSOQGSr2yG8UNaA3x7tiR7sedN_TyKY36McuiYsEY4";
+
+    /// <summary>The default of net.core.rmem_max and net.core.wmem_max in Debian 12, which limits a node's buffers.</summary>
+    public const int DefaultSocketBufferBytes = 212_992;
+
     private const int Port = 8808;
     private const int HttpPort = 9808;
     private const string DemotionEvent = "F219";
@@ -67,6 +71,8 @@ internal sealed class FirecloudStore : LabStore
                 firecloud.security.secrets = ["{Secret}"]
                 firecloud.security.anonymous-access = admin
                 firecloud.security.protected-mode = off
+                akka.remote.firecloud-udp.advanced.receive-buffer = {DefaultSocketBufferBytes} B
+                akka.remote.firecloud-udp.advanced.send-buffer = {DefaultSocketBufferBytes} B
                 {(settings is null ? "" : $"include \"{settings}\"")}
                 """,
             WrapCommand = network.Wrap,
@@ -162,10 +168,7 @@ internal sealed class FirecloudStore : LabStore
     /// <summary>Runs <c>firecloud doctor</c>, and returns the problems that it reports for a member.</summary>
     public async Task<string> RunDoctorAsync(int member)
     {
-        var secretFile = Path.Combine(_cluster.RootDirectory, "secret");
-        await File.WriteAllTextAsync(secretFile, Secret);
-        FileModes.Set(secretFile, UnixFileMode.UserRead | UnixFileMode.UserWrite);
-        var result = await _cluster.RunAsync("doctor", "--json", "--secret-file", secretFile);
+        var result = await _cluster.RunAsync("doctor", "--json", "--secret-file", await WriteSecretFileAsync());
         if (!result.Output.StartsWith('[') || JsonNode.Parse(result.Output) is not JsonArray findings)
             return result.ToString();
         return string.Join(' ', findings.Where(f => (string?)f!["address"] == Addresses[member]).Select(f => f!["problem"]));
@@ -174,9 +177,21 @@ internal sealed class FirecloudStore : LabStore
     /// <summary>Returns the start information for a process that competes for the test lock.</summary>
     public ProcessStartInfo CreateLockClientStartInfo(int seed) => Clients.LockHolder.CreateStartInfo(seed, Addresses, Secret);
 
+    /// <summary>Returns the start information for a process that watches a key and prints its values.</summary>
+    public async Task<ProcessStartInfo> CreateWatchStartInfoAsync(string key) =>
+        Command.Host("watch", key, "--node", Addresses[0], "--secret-file", await WriteSecretFileAsync());
+
     public override async ValueTask DisposeAsync()
     {
         await _cluster.DisposeAsync();
         await base.DisposeAsync();
+    }
+
+    private async Task<string> WriteSecretFileAsync()
+    {
+        var path = Path.Combine(_cluster.RootDirectory, "secret");
+        await File.WriteAllTextAsync(path, Secret);
+        FileModes.Set(path, UnixFileMode.UserRead | UnixFileMode.UserWrite);
+        return path;
     }
 }

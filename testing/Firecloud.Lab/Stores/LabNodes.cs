@@ -69,9 +69,15 @@ internal sealed class LabNodes : IAsyncDisposable
     /// <summary>Applies a fault to a member.</summary>
     public async Task ApplyAsync(Fault fault, int member)
     {
+        if (fault.Kind is FaultKind.Start or FaultKind.Replace)
+            await _store.Network.ReconnectAsync(member);
         switch (fault.Kind)
         {
             case FaultKind.Kill:
+                await KillAsync(member);
+                break;
+            case FaultKind.Vanish:
+                await _store.Network.DisconnectAsync(member);
                 await KillAsync(member);
                 break;
             case FaultKind.Terminate:

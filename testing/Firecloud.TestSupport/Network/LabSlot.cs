@@ -5,7 +5,6 @@ using System.ComponentModel;
 using System.Diagnostics;
 using System.Globalization;
 using System.Runtime.InteropServices;
-using System.Text;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.TestSupport.Network;
@@ -97,24 +96,23 @@ internal sealed class LabSlot : IAsyncDisposable
     /// <exception cref="InvalidOperationException">A network command failed.</exception>
     public async Task CreateNetworkAsync(int members)
     {
-        var lines = new StringBuilder(
-            $"link add {Bridge} type bridge\naddr add {HostAddress}/24 dev {Bridge}\nlink set {Bridge} up\n"
-        );
+        var bridge = $"link add {Bridge} type bridge\naddr add {HostAddress}/24 dev {Bridge}\nlink set {Bridge} up\n";
+        await ConfigureAsync(Command.Program("ip", "-batch", "-"), bridge);
         for (var i = 0; i < members; i++)
-        {
-            await ConfigureAsync(Command.Program("ip", "netns", "add", Namespace(i)));
-            lines.Append(
-                CultureInfo.InvariantCulture,
-                $"link add {Link(i)} type veth peer name eth0 netns {Namespace(i)}\nlink set {Link(i)} master {Bridge} up\n"
-            );
-        }
-        await ConfigureAsync(Command.Program("ip", "-batch", "-"), lines.ToString());
-        for (var i = 0; i < members; i++)
-        {
-            var inner = $"addr add {Address(i)}/24 dev eth0\nlink set eth0 up\nlink set lo up\n";
-            await ConfigureAsync(InNamespace(i, "ip", "-batch", "-"), inner);
-        }
+            await AddMachineAsync(i);
         Directory.CreateDirectory(WorkDirectory);
+    }
+
+    /// <summary>Creates a network namespace, and connects it to the bridge.</summary>
+    /// <exception cref="InvalidOperationException">A network command failed.</exception>
+    public async Task AddMachineAsync(int machine)
+    {
+        await ConfigureAsync(Command.Program("ip", "netns", "add", Namespace(machine)));
+        var link = Link(machine);
+        var outer = $"link add {link} type veth peer name eth0 netns {Namespace(machine)}\nlink set {link} master {Bridge} up\n";
+        await ConfigureAsync(Command.Program("ip", "-batch", "-"), outer);
+        var inner = $"addr add {Address(machine)}/24 dev eth0\nlink set eth0 up\nlink set lo up\n";
+        await ConfigureAsync(InNamespace(machine, "ip", "-batch", "-"), inner);
     }
 
     /// <summary>Returns the start information for running a program in a member's network namespace.</summary>
