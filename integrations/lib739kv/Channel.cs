@@ -11,8 +11,14 @@ namespace Firecloud.Native;
 /// </remarks>
 internal sealed class Channel : IDisposable
 {
+    // Linux keeps the datagrams for an unreachable machine of the subnet in the send buffer for 3 s. A default buffer holds about
+    // 50 of the largest requests, and one call sends up to 20.
+    private const int MaxOutstandingRequests = 24;
+
     private readonly Socket _socket = new(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp) { Blocking = false };
     private readonly byte[] _received = new byte[TextCodec.MaxRequestLength];
+    private int _outstandingRequests;
+    private bool _hasFailed;
 
     /// <exception cref="SocketException">
     /// There is no route to any server, or the operating system cannot create another socket.
@@ -36,8 +42,11 @@ internal sealed class Channel : IDisposable
     /// <summary>Gets the source address of the last received datagram.</summary>
     public SocketAddress RemoteAddress { get; } = new(AddressFamily.InterNetwork);
 
-    /// <summary>Gets a value indicating whether a send has failed, which can mean that the local address has changed.</summary>
-    public bool IsBroken { get; private set; }
+    /// <summary>
+    /// Gets a value indicating whether the next call needs a new channel. A failed send can mean that the local address has
+    /// changed, and requests without a response can fill the send buffer.
+    /// </summary>
+    public bool IsBroken => _hasFailed || _outstandingRequests >= MaxOutstandingRequests;
 
     public void Send(int length, ServerEndpoint server)
     {
@@ -48,6 +57,7 @@ internal sealed class Channel : IDisposable
             Request.AsSpan(length, TextCodec.MaxResponseLength - length).Clear();
             length = TextCodec.MaxResponseLength;
         }
+        _outstandingRequests++;
         try
         {
             _socket.SendTo(Request.AsSpan(0, length), SocketFlags.None, server.Address);
@@ -55,7 +65,7 @@ internal sealed class Channel : IDisposable
         catch (SocketException)
         {
             // Treat the error like a lost datagram, so that the caller tries the next server after the usual delay.
-            IsBroken = true;
+            _hasFailed = true;
         }
     }
 
@@ -73,6 +83,7 @@ internal sealed class Channel : IDisposable
         try
         {
             datagram = _received.AsSpan(0, _socket.ReceiveFrom(_received, SocketFlags.None, RemoteAddress));
+            _outstandingRequests = Math.Max(0, _outstandingRequests - 1);
         }
         catch (SocketException) { }
         return true;
