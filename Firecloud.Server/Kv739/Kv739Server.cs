@@ -1,12 +1,12 @@
 // Serves the legacy kv739 text protocol (docs/reference/kv739.md) on the node's UDP port.
 //
 // A client may send the same PUT to several nodes. The client address and the request ID identify the request. The first node to
-// receive the request stores a claim, which is an internal key that records a version below all later writes to the key.
+// receive the request stores a claim in a ClaimBucket, which records a version below all later writes to the key.
 // Every node then submits the PUT with the same request ID and the version from the claim. The store therefore treats the copies
 // as retries of one write and applies the PUT at most once. See "Deduplication watermark rule" in docs/internals/protocol.md.
 //
-// Each claim costs one additional write and expires after ten minutes. A duplicate that arrives after that is treated as a new
-// request.
+// Each claim costs two additional reads and a write, and expires after ten minutes. A duplicate that arrives after that is
+// treated as a new request.
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.IO.Hashing;
@@ -34,38 +34,28 @@ internal sealed class Kv739Server : IAsyncDisposable
 {
     private const int TimeoutMs = 3000;
     private const int MaxInFlight = 4096;
-    private const int MaxClaims = 100_000;
-    private const long ClaimLifetimeMs = 600_000;
-    private static readonly TimeSpan CleanupInterval = TimeSpan.FromSeconds(30);
+    private const int MaxClaimAttempts = 16;
 
     /// <summary>
-    /// The update that records the first use of a request ID. It sets an expiring value only if the key does not exist.
+    /// The update that records the first use of a request ID. It sets an expiring value only if the bucket is unchanged.
     /// </summary>
     internal static readonly Update CreateClaim = new()
     {
-        If = UpdateCondition.Absent,
+        If = UpdateCondition.VersionEquals,
         Change = UpdateChange.Set,
         Expiry = ExpiryRule.At,
     };
 
     private readonly ActorSystem _system;
     private readonly FirecloudNode _node;
-    private readonly TimeProvider _time;
     private readonly ConcurrentDictionary<(IPEndPoint, ulong), bool> _inFlight = new();
-
-    // The times at which this node stored a request ID for deduplication, oldest first. The queue is used to limit the number of
-    // stored IDs that have not expired yet.
-    private readonly ConcurrentQueue<long> _claims = new();
-    private readonly ITimer _cleanupTimer;
     private readonly AuditLog _audit;
 
     private Kv739Server(ActorSystem system, FirecloudNode node)
     {
         _system = system;
         _node = node;
-        _time = system.Time();
-        _audit = new AuditLog(node.Settings.Security.Audit, Logging.GetLogger(system, "kv739"), _time);
-        _cleanupTimer = _time.CreateTimer(_ => RemoveExpiredClaims(), null, CleanupInterval, CleanupInterval);
+        _audit = new AuditLog(node.Settings.Security.Audit, Logging.GetLogger(system, "kv739"), system.Time());
     }
 
     public static async Task<Kv739Server> StartAsync(ActorSystem system, FirecloudNode node)
@@ -77,7 +67,6 @@ internal sealed class Kv739Server : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
-        await _cleanupTimer.DisposeAsync();
         _audit.LogRefusalCounts();
         if (!_system.WhenTerminated.IsCompleted)
             await UdpTransport.Manage(_system, new SetTextHandler(null));
@@ -167,54 +156,63 @@ internal sealed class Kv739Server : IAsyncDisposable
 
     private async Task<(OperationResult Result, bool IsCopy)> ClaimAndPutAsync(Kv739Request request, Sender client)
     {
-        if (_claims.Count >= MaxClaims)
-        {
-            var message = $"The node has reached its limit of {MaxClaims} tracked kv739 request IDs.";
-            return (OperationResult.Refused(RefusalCode.Busy, $"{message} Retry later."), false);
-        }
         var key = new Key(request.Key);
-        var claim = ReservedKeys.CreateInHashSlot(key.HashSlot, Encoding.ASCII.GetBytes($"kv739 {client.EndPoint} {request.Id}"));
-        // Deduplication needs a lower bound for the PUT's version, so read the current version from the key's owner. The locally
-        // known bound is too low if the shard has had no owner since a restart, which would make the PUT's outcome unknown.
-        var peek = new PendingCall(key, TransactionStep.CreatePeek(TransactionStep.AlwaysWaits), TimeoutMs) { IsInternal = true };
-        var read = await RunAsync(peek, client);
-        if (read.Kind != ResultKind.Done)
-            return (read, false);
-        var floor = read.Chosen;
-        var claimOperation = Operation.FromUpdate(CreateClaim, Encoding.ASCII.GetBytes(floor.ToString()), ClaimLifetimeMs) with
-        {
-            ExpiresFromNow = true,
-        };
-        var claimResult = await RunAsync(new PendingCall(claim, claimOperation, TimeoutMs) { IsInternal = true }, client);
-        if (claimResult.Kind != ResultKind.Done)
-            return (claimResult, false);
-        var isCopy = claimResult.Outcome != Outcome.Applied;
-        if (!isCopy)
-        {
-            _claims.Enqueue(_time.MonotonicMs());
-        }
-        else if (!claimResult.ValueKnown || !RecordVersion.TryParse(Encoding.ASCII.GetString(claimResult.Value ?? []), out floor))
-        {
-            const string Message = "The PUT may already have been applied, because its request ID was used before.";
-            return (OperationResult.Unknown(Message), true);
-        }
+        var (claim, floor, isCopy) = await ClaimAsync(key, request.Id, client);
+        if (claim.Kind != ResultKind.Done)
+            return (claim, false);
         var id = new RequestId(XxHash3.HashToUInt64(Encoding.ASCII.GetBytes($"kv739 {client.EndPoint}")), request.Id);
         var put = Operation.Put(request.Value, returnsOld: true);
         var write = new PendingCall(key, put, TimeoutMs) { RetryOf = (id, floor), IsInternal = true };
         return (await RunAsync(write, client), isCopy);
     }
 
+    // Finds or stores the claim of a PUT. The floor is valid only if the result is done.
+    private async Task<(OperationResult Result, RecordVersion Floor, bool IsCopy)> ClaimAsync(Key key, ulong id, Sender client)
+    {
+        var (bucketKey, fingerprint) = ClaimBucket.Locate(client.EndPoint, id, key, _node.Configuration.Shards);
+        var reading = RunInternalAsync(bucketKey, Operation.Get, client);
+        // Deduplication needs a lower bound for the PUT's version, so read the current version from the key's owner. The locally
+        // known bound is too low if the shard has had no owner since a restart, which would make the PUT's outcome unknown.
+        var peek = await RunInternalAsync(key, TransactionStep.CreatePeek(TransactionStep.AlwaysWaits), client);
+        var stored = await reading;
+        if (peek.Kind != ResultKind.Done)
+            return (peek, default, false);
+        for (var attempt = 0; attempt < MaxClaimAttempts; attempt++)
+        {
+            if (stored.Kind != ResultKind.Done)
+                return (stored, default, false);
+            var bucket = new ClaimBucket(stored.Value);
+            bucket.Expire(peek.OwnerEarliestMs);
+            if (bucket.FindFloor(fingerprint) is { } floor)
+                return (stored, floor, true);
+            bucket.Add(fingerprint, peek.Chosen, peek.OwnerWallMs);
+            var update = Operation.FromUpdate(CreateClaim, bucket.Encode(), ClaimBucket.LifetimeMs) with
+            {
+                ExpiresFromNow = true,
+                ExpectedVersion = stored.Value is null ? RecordVersion.None : stored.Version,
+            };
+            var written = await RunInternalAsync(bucketKey, update, client);
+            if (written.Kind != ResultKind.Done || written.Outcome == Outcome.Applied)
+                return (written, peek.Chosen, false);
+            if (written.Outcome == Outcome.TooLarge)
+                break;
+            stored = await RunInternalAsync(bucketKey, Operation.Get, client);
+        }
+        return (
+            OperationResult.Refused(RefusalCode.Busy, "The shard receives too many kv739 writes. Retry later."),
+            default,
+            false
+        );
+    }
+
+    private Task<OperationResult> RunInternalAsync(Key key, Operation operation, Sender client) =>
+        RunAsync(new PendingCall(key, operation, TimeoutMs) { IsInternal = true }, client);
+
     private Task<OperationResult> RunAsync(PendingCall call, Sender client)
     {
         call.Flow = new Flow(client.EndPoint.Address.ToString()) { Client = client };
         _node.Submit(call);
         return call.Task;
-    }
-
-    private void RemoveExpiredClaims()
-    {
-        while (_claims.TryPeek(out var oldest) && oldest <= _time.MonotonicMs() - ClaimLifetimeMs)
-            _claims.TryDequeue(out _);
     }
 
     // The sender of one datagram. It has no connection, so only a later copy of the datagram shows that it still waits.
