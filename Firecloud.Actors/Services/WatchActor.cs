@@ -6,6 +6,7 @@
 //   GetCompleted            the local coordinator  WatchResponse
 //   MembershipViewChanged   NodeActor              nothing
 //   ConfigurationInstalled  NodeActor              nothing
+//   PeerReachable           the transport          the WatchResponse messages that the peer has missed
 //   Tick                    its timer              ChangesRequest, and WatchResponse to requests that have waited too long
 //   Flush                   itself                 the output that the other messages have queued
 using Akka.Actor;
@@ -18,6 +19,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Watch;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
@@ -35,6 +37,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     private const int GetTimeoutMs = 3000;
 
     private readonly DenialAudit _denials = new(Context.System);
+    private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
+    private readonly UndeliveredResponses _undelivered = new();
     private readonly WatchHub _hub = new(
         node.Configuration,
         node.Self,
@@ -48,6 +52,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     public ITimerScheduler Timers { get; set; } = null!;
 
     private long NowMs => _node.Time.MonotonicMs();
+
+    protected override void PreStart() => Context.System.EventStream.Subscribe(Self, typeof(PeerReachable));
 
     protected override void OnReceive(object message)
     {
@@ -73,6 +79,9 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
                 _node = _node.WithConfiguration(installed.Record);
                 _hub.SetConfiguration(_node.Configuration, now);
                 break;
+            case PeerReachable reachable:
+                _undelivered.Resend(reachable.Peer, (client, response) => client.Tell(_node.Encode(response), Self));
+                return;
             case Tick:
                 _hub.OnTick(now);
                 break;
@@ -130,7 +139,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             // again.
             if (watcher.Credential is { IsRevoked: true })
                 continue;
-            var visible = watcher.Actor.Path.Address.HasGlobalScope ? HideEvictions(response) : response;
+            var address = watcher.Actor.Path.Address;
+            var visible = address.HasGlobalScope ? HideEvictions(response) : response;
             // Encode a response only once if consecutive watchers receive the same instance.
             if (!ReferenceEquals(visible, lastResponse))
             {
@@ -138,9 +148,12 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
                 frame = _node.Encode(visible);
             }
             watcher.Actor.Tell(frame!, Self);
+            if (address.HasGlobalScope && !_peers.IsReachable(address))
+                _undelivered.Add(watcher.Actor, watcher.Credential, visible, now);
         }
         _hub.Responses.Clear();
-        if (_hub.IsIdle)
+        _undelivered.Expire(now);
+        if (_hub.IsIdle && _undelivered.IsEmpty)
         {
             Timers.CancelAll();
             _ticker = null;

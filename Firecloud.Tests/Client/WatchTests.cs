@@ -6,6 +6,7 @@ using Akka.Actor;
 using Firecloud.Client;
 using Firecloud.Client.Watches;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
@@ -150,6 +151,35 @@ public sealed class WatchTests
         await using var client = FirecloudClient.Create([$"{silent.Client.LocalEndPoint}", cluster.GetEndpoint(0)]);
         using var stop = new CancellationTokenSource(Polling.Timeout);
         Assert.NotEqual(0UL, await WatchReads.ReadClusterIdAsync(client.Operations, TimeSpan.FromHours(1), stop.Token));
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Node_repeats_a_watch_response_that_it_dropped_while_the_client_was_unreachable()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        var endpoint = cluster.GetEndpoint(0);
+        await using var client = await FirecloudClient.ConnectAsync(endpoint);
+        var system = (ExtendedActorSystem)await client.Operations.Connection.SystemTask;
+        var request = new WatchRequest([], Channel: 0, After: 0, Token: null);
+        var start = (WatchResponse)await RequestOnceAsync();
+        request = request with { Channel = start.Channel, After = start.UpTo, Token = start.Token };
+        var response = RequestOnceAsync();
+        await client.Nodes.StatusAsync(endpoint, Polling.Timeout); // The node has now received the long poll too.
+
+        var node = new Address("akka.udp", "firecloud", "127.0.0.1", cluster.Ports[0]);
+        await UdpTransport.Manage(system, new SetLinkFault(node, LinkFault.Partition));
+        await Polling.UntilAsync(() => !PeerDirectory.For(cluster.System(0)).IsReachable(system.Provider.DefaultAddress));
+        var dropped = CountDropped();
+        await cluster.PutAsync(0, "key", "value");
+        await Polling.UntilAsync(() => CountDropped() > dropped);
+        await UdpTransport.Manage(system, new SetLinkFault(node, null));
+
+        Assert.Equal("key"u8.ToArray(), Assert.Single(((WatchResponse)await response).States).Key.Bytes);
+
+        // An idle client does not notice the failure, and therefore does not repeat its request either.
+        Task<object> RequestOnceAsync() => client.Nodes.RequestAsync(endpoint, ActorNames.Clients, request, Polling.Timeout);
+
+        long CountDropped() => UdpTransport.GetStatisticsAsync(cluster.System(0)).Result!.Peers.Sum(peer => peer.MessagesDropped);
     }
 
     [Fact, Trait("Category", "Extended")]
