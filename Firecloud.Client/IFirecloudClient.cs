@@ -260,13 +260,21 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     Task<IReadOnlyList<Entry?>> GetManyAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default);
 
     /// <summary>Sets the values of several keys. The writes are sent together, but are not atomic as a group.</summary>
-    /// <param name="entries">The keys and values. If a key occurs more than once, any one of its values is stored.</param>
+    /// <remarks>
+    /// The sizes of all keys and values are checked first. A large input is sent in parts, at the pace that the cluster sustains,
+    /// and can take longer than the operation timeout. After the first success, a part may take ten times that timeout, up to
+    /// 60 s.
+    /// </remarks>
+    /// <param name="entries">The keys and values. If a key occurs more than once, its last value is stored.</param>
     /// <param name="expiry">The expiration of the values. By default, the values never expire.</param>
     /// <param name="cancellationToken">A token that cancels the writes that have not completed.</param>
     /// <returns>The version of each new value, in the order of the input.</returns>
     /// <exception cref="ArgumentException">An argument is null, or a key is empty. No write was sent.</exception>
     /// <exception cref="FirecloudRefusedException">None of the writes was applied.</exception>
-    /// <exception cref="FirecloudOutcomeUnknownException">Some of the writes were applied, or may have been applied.</exception>
+    /// <exception cref="FirecloudOutcomeUnknownException">
+    /// Some of the writes were applied, or may have been applied. <see cref="FirecloudOutcomeUnknownException.Writes"/> has the
+    /// outcome of each.
+    /// </exception>
     /// <exception cref="OperationCanceledException">The operation was cancelled, and none of the writes was applied.</exception>
     Task<IReadOnlyList<EntryVersion>> PutManyAsync(
         IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries,

@@ -9,7 +9,8 @@ namespace Firecloud.Client.Bulk;
 internal delegate Task<OperationResult[]> BatchSender(IReadOnlyList<(StoreKey Key, Operation Operation)> writes);
 
 /// <summary>
-/// Sends the writes of a restore, an import or a prefix deletion in batches. If a key occurs more than once, its last write wins.
+/// Sends the writes of a restore, an import, a prefix deletion or a call with many keys in batches. If a key occurs more than
+/// once, its last write wins.
 /// </summary>
 /// <remarks>
 /// A large batch costs less per key, but other clients' requests wait behind it. A <see cref="BulkWindow"/> therefore
@@ -36,9 +37,6 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
-    // The time for which a batch is retried while none of its writes succeeds.
-    private static readonly TimeSpan RetryTimeout = TimeSpan.FromSeconds(60);
-
     private static readonly OperationResult Unordered = OperationResult.Unknown(
         "The key occurs more than once, and an earlier write with an unknown outcome could replace its last value."
     );
@@ -52,6 +50,12 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
     private volatile bool _isStopped;
 
     public TimeProvider Time { get; init; } = TimeProvider.System;
+
+    /// <summary>Gets or sets the time for which a batch is retried while none of its writes succeeds.</summary>
+    public TimeSpan RetryTimeout { get; set; } = TimeSpan.FromSeconds(60);
+
+    /// <summary>Gets a value indicating whether all writes form one batch, because they are too few to need pacing.</summary>
+    public bool IsSingleBatch { get; init; }
 
     /// <summary>Gets the function that returns the size of the value that an operation writes, in bytes.</summary>
     public Func<Operation, long> GetValueBytes { get; init; } = operation => operation.Value?.Length ?? 0;
@@ -84,7 +88,8 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
                     break;
                 _next.Add(source.Current.Key, source.Current.Operation, GetValueBytes(source.Current.Operation));
                 _next.Allowance = _window.GetAllowance(Time.MonotonicMs());
-                if (_next.Cost < _costLimit && _next.MessageBytes < _next.Allowance.Bytes / MaxBatchesInFlight)
+                var canGrow = _next.Cost < _costLimit && _next.MessageBytes < _next.Allowance.Bytes / MaxBatchesInFlight;
+                if (canGrow || IsSingleBatch)
                     continue;
                 while (_inFlight.Count == MaxBatchesInFlight || _inFlight.Any(sent => sent.Batch.Overlaps(_next)))
                     await CompleteOldestAsync().ConfigureAwait(false);

@@ -44,7 +44,14 @@ public sealed class FirecloudRefusedException(RefusalReason reason, string messa
 /// <param name="message">The message that describes the error.</param>
 /// <param name="innerException">The exception that caused this exception, if any.</param>
 public sealed class FirecloudOutcomeUnknownException(string message, Exception? innerException = null)
-    : FirecloudException(message, innerException);
+    : FirecloudException(message, innerException)
+{
+    /// <summary>
+    /// Gets the outcome of each write of <see cref="IFirecloudClient.PutManyAsync"/> or
+    /// <see cref="IFirecloudClient.DeleteManyAsync"/>, in the order of the input. The list is empty for other operations.
+    /// </summary>
+    public IReadOnlyList<WriteOutcome> Writes { get; init; } = [];
+}
 
 /// <summary>Specifies why an operation was refused.</summary>
 public enum RefusalReason

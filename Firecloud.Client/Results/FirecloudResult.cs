@@ -51,14 +51,14 @@ public abstract record FirecloudResult<T>
                 VotesReachable = refused.VotesReachable,
                 VotesNeeded = refused.VotesNeeded,
             },
-            Unknown<T> unknown => throw new FirecloudOutcomeUnknownException(unknown.Message),
+            Unknown<T> unknown => throw new FirecloudOutcomeUnknownException(unknown.Message) { Writes = unknown.Writes },
             _ => ((Done<T>)this).Value,
         };
 
     internal static FirecloudResult<T> From(FirecloudException failure) =>
         failure is FirecloudRefusedException refused
             ? new Refused<T>(refused.Reason, refused.Message, refused.VotesReachable, refused.VotesNeeded)
-            : new Unknown<T>(failure.Message);
+            : new Unknown<T>(failure.Message) { Writes = ((FirecloudOutcomeUnknownException)failure).Writes };
 
     /// <summary>Omits <see cref="IsDone"/> from the string representation, because the name of the type implies it.</summary>
     /// <param name="builder">The builder of the string representation. This method appends nothing to it.</param>
@@ -82,4 +82,16 @@ public sealed record Refused<T>(RefusalReason Reason, string Message, int VotesR
 /// <remarks>See <see cref="FirecloudOutcomeUnknownException"/> for how to settle the outcome.</remarks>
 /// <typeparam name="T">The type of the value that a successful operation returns.</typeparam>
 /// <param name="Message">A human-readable message that explains why the outcome is unknown.</param>
-public sealed record Unknown<T>(string Message) : FirecloudResult<T>;
+public sealed record Unknown<T>(string Message) : FirecloudResult<T>
+{
+    /// <summary>Gets the outcome of each write of a batch, in the order of the input. It is empty otherwise.</summary>
+    public IReadOnlyList<WriteOutcome> Writes { get; init; } = [];
+
+    /// <summary>Omits <see cref="Writes"/> from the string representation, because the message summarizes it.</summary>
+    /// <param name="builder">The builder of the string representation.</param>
+    protected override bool PrintMembers(StringBuilder builder)
+    {
+        builder.Append("Message = ").Append(Message);
+        return true;
+    }
+}

@@ -142,18 +142,62 @@ public sealed class FailureTests : IAsyncLifetime
         var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => deleting);
         Assert.Contains(message, e.Message, StringComparison.Ordinal);
         Assert.Equal(RefusalReason.NoQuorum, Assert.IsType<FirecloudRefusedException>(e.InnerException).Reason);
+        var second = isApplied ? WriteOutcome.Applied : WriteOutcome.Unknown;
+        Assert.Equal([WriteOutcome.NotApplied, second, WriteOutcome.NotApplied], e.Writes);
+        Assert.Equal(e.Writes, Assert.IsType<Unknown<int>>(await deleting.AsResult()).Writes);
     }
 
     [Fact]
     public async Task Large_batch_stops_and_reports_an_unknown_outcome_when_a_later_part_is_refused()
     {
-        const int partSize = 4096;
-        var deleting = Client.DeleteManyAsync(Enumerable.Range(0, 3 * partSize).Select(i => (StoreKey)$"{i}"));
-        for (var i = 0; i < 2 * partSize; i++)
-            await _node.RespondAsync(i < partSize ? Applied() : NoQuorum);
-        var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => deleting.WaitAsync(ScriptedNode.Timeout));
-        Assert.Contains("4096 of 12288 writes were applied", e.Message, StringComparison.Ordinal);
+        const int applied = 1000;
+        var deleting = Client.DeleteManyAsync(Enumerable.Range(0, 10 * applied).Select(i => (StoreKey)$"{i}"));
+        for (var i = 0; i < applied; i++)
+            await _node.RespondAsync(Applied());
+        await RespondUntilCompletedAsync(deleting, NoQuorum);
+        var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => deleting);
+        Assert.Contains("1000 of 10000 writes were applied", e.Message, StringComparison.Ordinal);
+        Assert.Equal(
+            Enumerable.Range(0, 10 * applied).Select(i => i < applied ? WriteOutcome.Applied : WriteOutcome.NotApplied),
+            e.Writes
+        );
         Assert.Equal(0, _node.QueuedRequestCount);
+    }
+
+    [Fact]
+    public async Task Large_batch_starts_with_a_small_part_and_extends_the_timeout_after_its_first_success()
+    {
+        var deleting = Client.DeleteManyAsync(Enumerable.Range(0, 10_000).Select(i => (StoreKey)$"{i}"));
+        var first = _node.QueuedRequestCount;
+        Assert.InRange(first, 1, 64);
+        for (var i = 0; i < 200; i++)
+        {
+            var request = await _node.NextAsync();
+            if (i < first || i >= 64)
+                Assert.Equal(i < first ? 5000 : 50_000, request.TimeoutMs);
+            request.Complete(Applied());
+        }
+        await RespondUntilCompletedAsync(deleting, NoQuorum);
+        await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => deleting);
+    }
+
+    [Theory]
+    [InlineData(true), InlineData(false)]
+    public async Task Batch_repeats_only_the_writes_that_a_busy_cluster_has_refused(bool hasTimedOut)
+    {
+        var putting = Client.PutManyAsync([new("a", "1"), new("b", "2")]);
+        await _node.RespondAsync(OperationResult.Refused(hasTimedOut ? RefusalCode.TimedOut : RefusalCode.Busy, "Overloaded."));
+        await _node.RespondAsync(Applied(1));
+        Assert.Equal("1"u8.ToArray(), (await _node.RespondAsync(Applied(2))).Value);
+        Assert.Equal([Applied(2).Version, Applied(1).Version], (await putting).Select(version => version.Value));
+    }
+
+    [Fact]
+    public async Task Batch_is_refused_when_the_cluster_stays_busy_until_the_timeout()
+    {
+        var putting = Client.WithTimeout(TimeSpan.FromMilliseconds(20)).PutManyAsync([new("a", "1")]);
+        await RespondUntilCompletedAsync(putting, OperationResult.Refused(RefusalCode.Busy, "Overloaded."));
+        Assert.Equal(RefusalReason.Busy, (await Assert.ThrowsAsync<FirecloudRefusedException>(() => putting)).Reason);
     }
 
     [Fact]
@@ -324,7 +368,7 @@ public sealed class FailureTests : IAsyncLifetime
         Polling.UntilAsync(
             async () =>
             {
-                if (_node.QueuedRequestCount > 0)
+                for (var queued = _node.QueuedRequestCount; queued > 0; queued--)
                     await _node.RespondAsync(response);
                 return operation.IsCompleted;
             },

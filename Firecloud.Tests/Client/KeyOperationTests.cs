@@ -132,16 +132,28 @@ public sealed class KeyOperationTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task PutMany_reports_an_unknown_outcome_when_one_value_is_too_large()
+    public async Task PutMany_writes_nothing_when_one_value_is_too_large()
     {
-        var tooLarge = KeyValuePair.Create<StoreKey, StoreValue>($"{_key} large", new byte[1001]);
-        await Assert.ThrowsAsync<FirecloudRefusedException>(() => _client.PutManyAsync([tooLarge]));
-        var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() =>
-            _client.PutManyAsync([new(_key, "v"), tooLarge])
+        var rows = Enumerable
+            .Range(0, 1000)
+            .Select(i => KeyValuePair.Create<StoreKey, StoreValue>($"{_key}/{i}", new byte[i == 500 ? 1001 : 10]));
+        var e = await Assert.ThrowsAsync<FirecloudRefusedException>(() => _client.PutManyAsync(rows));
+        Assert.Equal(RefusalReason.InvalidRequest, e.Reason);
+        Assert.Contains("index 500: The value has 1001 bytes", e.Message, StringComparison.Ordinal);
+        Assert.Equal(0, await _client.CountAsync($"{_key}/"));
+    }
+
+    [Fact]
+    public async Task Large_batches_return_their_results_in_order_and_store_the_last_value_of_a_repeated_key()
+    {
+        var keys = Enumerable.Range(0, 400).Select(i => $"{_key}/{i % 399}").ToList();
+        var versions = await _client.PutManyAsync(
+            keys.Select((key, i) => KeyValuePair.Create<StoreKey, StoreValue>(key, $"{i}"))
         );
-        Assert.Contains("1 of 2 writes were applied", e.Message, StringComparison.Ordinal);
-        Assert.Contains("index 1", e.Message, StringComparison.Ordinal);
-        Assert.Equal(["v", null], (await _client.GetManyAsync([_key, tooLarge.Key])).Select(entry => entry?.Text));
+        var entries = await _client.GetManyAsync(keys);
+        Assert.Equal(Enumerable.Range(1, 399).Select(i => $"{i}").Prepend("399"), entries.Select(entry => entry!.Text));
+        Assert.Equal(versions, entries.Select(entry => entry!.Version));
+        Assert.Equal(399, await _client.DeleteManyAsync(keys));
     }
 
     [Fact]
