@@ -6,6 +6,7 @@
 //   GetCompleted            the local coordinator  WatchResponse
 //   MembershipViewChanged   NodeActor              nothing
 //   ConfigurationInstalled  NodeActor              nothing
+//   PeerReachable           the transport          the WatchResponse messages that the peer has missed
 //   Tick                    its timer              ChangesRequest, and WatchResponse to requests that have waited too long
 //   Flush                   itself                 the output that the other messages have queued
 using Akka.Actor;
@@ -37,6 +38,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
 
     private readonly DenialAudit _denials = new(Context.System);
     private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
+    private readonly UndeliveredResponses _undelivered = new();
     private readonly WatchHub _hub = new(
         node.Configuration,
         node.Self,
@@ -50,6 +52,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     public ITimerScheduler Timers { get; set; } = null!;
 
     private long NowMs => _node.Time.MonotonicMs();
+
+    protected override void PreStart() => Context.System.EventStream.Subscribe(Self, typeof(PeerReachable));
 
     protected override void OnReceive(object message)
     {
@@ -75,6 +79,11 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
                 _node = _node.WithConfiguration(installed.Record);
                 _hub.SetConfiguration(_node.Configuration, now);
                 break;
+            case PeerReachable reachable:
+                _undelivered.Resend(reachable.Peer, (client, response) =>
+                    client.Tell(_node.EncodeForVersion(response, _peers.GetVersion(client)), Self)
+                );
+                return;
             case Tick:
                 _hub.OnTick(now);
                 break;
@@ -133,6 +142,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             // again.
             if (watcher.Credential is { IsRevoked: true })
                 continue;
+            var address = watcher.Actor.Path.Address;
             // Encode a response only once if consecutive watchers receive the same instance.
             var version = _peers.GetVersion(watcher.Actor);
             if (!ReferenceEquals(response, lastResponse) || version != lastVersion)
@@ -142,9 +152,12 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
                 frame = _node.EncodeForVersion(response, version);
             }
             watcher.Actor.Tell(frame!, Self);
+            if (address.HasGlobalScope && !_peers.IsReachable(address))
+                _undelivered.Add(watcher.Actor, watcher.Credential, response, now);
         }
         _hub.Responses.Clear();
-        if (_hub.IsIdle)
+        _undelivered.Expire(now);
+        if (_hub.IsIdle && _undelivered.IsEmpty)
         {
             Timers.CancelAll();
             _ticker = null;
