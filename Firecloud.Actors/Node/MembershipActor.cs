@@ -26,6 +26,7 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
@@ -49,14 +50,24 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
     private readonly HealthSampler _healthSampler;
     private readonly MembershipTracker _membership;
+    private readonly ClusterIdFile? _clusterIdFile;
+    private readonly bool _isAssigned;
     private NodeContext _node;
     private MembershipViewChanged? _lastView; // Null until the first view of the current epoch.
     private IReadOnlyList<RedisListeners> _redisListeners = [.. Enumerable.Repeat(RedisListeners.None, Votes.MaxMembers)];
     private IReadOnlyList<string> _redisAddresses = [];
 
-    public MembershipActor(NodeContext node, StoreOpened store)
+    /// <param name="node">The initial context of the node.</param>
+    /// <param name="store">The replica's store.</param>
+    /// <param name="isAssigned">True if the node started as a spare.</param>
+    public MembershipActor(NodeContext node, StoreOpened store, bool isAssigned)
     {
         _node = node;
+        _isAssigned = isAssigned;
+        // A cluster in memory is meant to start empty after it has stopped.
+        var file = ClusterIdSetting.GetFile(Context.System.Settings.Config.GetString("firecloud.cluster-id"));
+        if (file.Length > 0 && node.Settings.Storage.IsOnDisk)
+            _clusterIdFile = new ClusterIdFile(file, _log);
         _healthSampler = new HealthSampler(node, _peers, MembershipTracker.HeartbeatIntervalMs);
         // Subscribe before reading the state of the links, so that no change is missed.
         Context.System.EventStream.Subscribe(Self, typeof(PeerReachable));
@@ -155,6 +166,10 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         // Shard moves and backups fill the same uplink through their sessions with other cells and with clients.
         var sendDelayMs = FrameFastPath.For(Context.System).LongestSendDelayMs;
         _membership.OnTick(_healthSampler.Take() with { SendDelayMs = sendDelayMs }, _peers.TimeoutMultiplier);
+        _clusterIdFile?.Update(_membership.UndeclaredClusterId);
+        // A spare need not keep the ID, because it becomes a spare again if it loses its disk.
+        if (_isAssigned && _membership.AwaitedClusterId is not 0 and var awaited)
+            _membership.DeclaredClusterId = awaited;
     }
 
     private void OnFrame(Frame frame)

@@ -161,7 +161,9 @@ internal sealed class NodeActor : UntypedActor
         );
         _coordinatorCreated.TrySetResult(coordinator);
         _membership = Context.ActorOf(
-            Props.Create(() => new MembershipActor(_node, _initialStore)).WithDispatcher(FrameFastPath.ChainDispatcherId),
+            Props
+                .Create(() => new MembershipActor(_node, _initialStore, _tryRelease != null))
+                .WithDispatcher(FrameFastPath.ChainDispatcherId),
             "links"
         );
         if (_node.Configuration.Epoch > Configuration.FirstEpoch)

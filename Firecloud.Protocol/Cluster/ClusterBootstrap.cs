@@ -153,6 +153,9 @@ internal sealed class ClusterBootstrap
     public MemberSet DeclaringMembers =>
         DeclaredClusterId == 0 ? [] : [.. OccupiedSlots.Where(i => _declaredClusterIds[i] == DeclaredClusterId)];
 
+    /// <summary>Gets the first cluster ID that the settings of a member declare, or 0 if none does.</summary>
+    public ulong AnyDeclaredClusterId => Array.Find(_declaredClusterIds, id => id != 0);
+
     /// <summary>Gets the ID of the local store.</summary>
     public ulong StoreId => _storeId;
 

@@ -101,6 +101,20 @@ internal sealed class MembershipTracker
         }
     }
 
+    /// <summary>Gets the ID that other members declare while this empty node waits without one, and otherwise 0.</summary>
+    public ulong AwaitedClusterId =>
+        DeclaredClusterId == 0 && _bootstrap.State == NodeState.Waiting ? _bootstrap.AnyDeclaredClusterId : 0;
+
+    /// <summary>Gets the ID that this member of cell 0 lacks and may now declare, and otherwise 0.</summary>
+    /// <remarks>
+    /// All members must vote first. An initial member that joins with a declared ID would take the new cluster for the
+    /// replacement of a lost one, and suspend it.
+    /// </remarks>
+    public ulong UndeclaredClusterId =>
+        DeclaredClusterId != 0 || Configuration.Placement.Cell != 0 ? 0
+        : (Configuration.Votes.AllMembers - _bootstrap.VotingMembers).IsEmpty ? Configuration.GetClusterId(_bootstrap.ClusterId)
+        : AwaitedClusterId;
+
     /// <summary>Gets or sets a value indicating whether another cell has sent its cluster map since the node started.</summary>
     public bool HasMapOfOtherCell { get; set; }
 

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Node;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Transport.Management;
@@ -21,7 +22,7 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
         Sys.EventStream.Subscribe(warnings, typeof(Warning));
         PeerDirectory.For(Sys).SetReachable(MembershipActors[1].Ref.Path.Address, true);
         Start<MembershipActor>(Master, node =>
-            Props.Create(() => new MembershipActor(node, new StoreOpened(Store, Store.EmptyReason)))
+            Props.Create(() => new MembershipActor(node, new StoreOpened(Store, Store.EmptyReason), false))
         );
         if (inNewEpoch)
             Install(Membership.Next(MembersReplacing(3), [2, 1, 1, 1]));
@@ -35,7 +36,7 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
     public void MembershipActor_aligns_its_heartbeats_with_those_of_a_peer_after_half_of_the_idle_interval()
     {
         Start<MembershipActor>(Master, node =>
-            Props.Create(() => new MembershipActor(node, new StoreOpened(Store, Store.EmptyReason)))
+            Props.Create(() => new MembershipActor(node, new StoreOpened(Store, Store.EmptyReason), false))
         );
         Advance(1);
         var heartbeat = MembershipActors[1].ExpectMsg<Heartbeat>();
@@ -77,6 +78,33 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
         Assert.Equal(0, CountHeartbeats());
         Advance(2);
         Assert.Equal(1, CountHeartbeats());
+    }
+
+    [Fact]
+    public void MembershipTracker_offers_the_cluster_ID_for_the_settings_only_when_all_members_vote()
+    {
+        var store = new StoreOpened(Store, Store.EmptyReason);
+        NodeContext node = null!;
+        Start<MembershipActor>(Master, context =>
+        {
+            node = context;
+            return Props.Create(() => new MembershipActor(context, store, false));
+        });
+        var settings = new MembershipSettings(node.Self, node.Settings.Address, node.Settings.Limits, node.Settings.Health, 1);
+        var tracker = new MembershipTracker(settings, node.Record, store, [], node.Clock);
+        var fingerprint = ClusterBootstrap.GetFingerprint(node.Configuration);
+        var id = Store.Identity.ClusterId;
+
+        for (var member = 1; member < MemberCount; member++)
+        {
+            Assert.Equal(0UL, tracker.UndeclaredClusterId);
+            tracker.TryHandle(
+                new HeartbeatResponse(member, (ulong)member + 1, BootId, fingerprint, id, [1, 2, 3, 4], true, false)
+            );
+        }
+
+        Assert.NotEqual(0UL, id);
+        Assert.Equal(id, tracker.UndeclaredClusterId);
     }
 
     // Returns the number of heartbeats that member 2 has received since the previous call.

@@ -73,6 +73,9 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// <summary>Gets the cells other than this one that have not been removed.</summary>
     public IEnumerable<Cell> OtherCells => Map.LiveCells.Where(cell => cell.Id != Cell);
 
+    /// <summary>Gets a value indicating whether this is cell 0 and its map lists no other cell.</summary>
+    public bool IsOnlyKnownCell => Cell == 0 && !OtherCells.Any();
+
     /// <inheritdoc cref="Model.Cell.Incarnation"/>
     public uint Incarnation => Map.FindCell(Cell)!.Incarnation;
 
@@ -84,11 +87,16 @@ internal sealed record Placement(int Cell, ClusterMap Map)
             { HasLostState: true, Status: PlacementStatus.Outdated } => $"Cell {Cell} has started with outdated stores. "
                 + "Restart its members with their current data directories, or with empty ones for a restore. "
                 + $"To serve the outdated data, including keys that were deleted since, run 'firecloud cell accept-loss {Cell}'.",
+            { HasLostState: true, IsOnlyKnownCell: true } => "Cell 0 has lost its data. If the cluster has other cells, or "
+                + "members that firecloud.members omits, start them. Otherwise, restore the cluster with 'firecloud restore "
+                + "FILE', or continue without the data with 'firecloud cell accept-loss 0 --only-cell'.",
             { HasLostState: true } => $"Cell {Cell} has lost its data. Restore it with 'firecloud restore --cell {Cell} FILE', "
                 + $"or continue without it with 'firecloud cell accept-loss {Cell}'.",
+            { Status: PlacementStatus.Active, IsOnlyKnownCell: true } =>
+                "The cluster is being restored. If the restore was interrupted, repeat 'firecloud restore FILE'.",
             { Status: PlacementStatus.Active } => $"Cell {Cell} is being restored. If the restore was interrupted, "
                 + $"repeat 'firecloud restore --cell {Cell} FILE'.",
-            { Cell: 0 } when !OtherCells.Any() => "Cell 0 has lost state and waits for the map of another cell. Start the other "
+            { IsOnlyKnownCell: true } => "Cell 0 has lost state and waits for the map of another cell. Start the other "
                 + "cells. If the cluster has members that firecloud.members omits, list them there and restart this node with an "
                 + "empty data directory. If it has no other cells or members, run 'firecloud cell accept-loss 0 --only-cell'.",
             _ =>
