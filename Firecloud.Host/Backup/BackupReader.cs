@@ -7,7 +7,7 @@ namespace Firecloud.Host.Backup;
 internal sealed class BackupReader : IDisposable
 {
     private readonly string _file;
-    private readonly FileStream _stream;
+    private readonly Stream _stream;
     private long _blockCount;
 
     /// <summary>Opens a backup file and reads its header.</summary>
@@ -15,24 +15,18 @@ internal sealed class BackupReader : IDisposable
     /// The file cannot be read, is not a backup, or has an unsupported format version.
     /// </exception>
     public BackupReader(string file)
+        : this(file, Open(file)) { }
+
+    private BackupReader(string name, Stream stream)
     {
-        _file = file;
-        if (Directory.Exists(file))
-            throw new BackupFileException($"{file} cannot be read, because it is a directory. Specify a backup file in it.");
-        try
-        {
-            _stream = new FileStream(file, FileMode.Open, FileAccess.Read, FileShare.Read, 1 << 16);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            throw new BackupFileException($"{file} cannot be read: {e.Message}", e);
-        }
+        _file = name;
+        _stream = stream;
         try
         {
             if (!_stream.CanSeek)
             {
                 throw new BackupFileException(
-                    $"{file} is not a regular file. A backup is read twice, so save it to a file before you restore it."
+                    $"{name} is not a regular file. A backup is read twice, so save it to a file before you restore it."
                 );
             }
             var format = ReadFormat();
@@ -103,7 +97,29 @@ internal sealed class BackupReader : IDisposable
             throw CorruptionError($"There are {_stream.Length - _stream.Position} unexpected bytes after the end block.");
     }
 
+    /// <summary>Reads the header from the first bytes of a backup, which has the given name in error messages.</summary>
+    /// <exception cref="BackupFileException">The bytes are not the start of a backup.</exception>
+    public static BackupHeader ReadHeader(string name, byte[] start)
+    {
+        using var reader = new BackupReader(name, new MemoryStream(start));
+        return reader.Header;
+    }
+
     public void Dispose() => _stream.Dispose();
+
+    private static FileStream Open(string file)
+    {
+        if (Directory.Exists(file))
+            throw new BackupFileException($"{file} cannot be read, because it is a directory. Specify a backup file in it.");
+        try
+        {
+            return new FileStream(file, FileMode.Open, FileAccess.Read, FileShare.Read, 1 << 16);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new BackupFileException($"{file} cannot be read: {e.Message}", e);
+        }
+    }
 
     private List<BackupRecord> ReadAll(ref ByteReader reader)
     {

@@ -88,12 +88,15 @@ internal sealed class BackupWriter : IDisposable
     }
 
     /// <summary>Writes the remaining records and the end block, and renames the file to its final name.</summary>
+    /// <param name="completedAt">The time at which the backup ended.</param>
+    /// <param name="highestBallot">An upper bound on the ballots of the cluster.</param>
+    /// <param name="origin">The ID for a generated file name. The default is the cluster ID of the header.</param>
     /// <exception cref="BackupFileException">
     /// The disk is full, or a file with the final name was created in the meantime.
     /// </exception>
-    public BackupSummary Complete(DateTimeOffset completedAt, Firecloud.Protocol.Model.Ballot highestBallot)
+    public BackupSummary Complete(DateTimeOffset completedAt, Firecloud.Protocol.Model.Ballot highestBallot, ulong? origin = null)
     {
-        var path = _isDirectory ? BackupNames.CreatePath(_target, _header!) : _target;
+        var path = _isDirectory ? BackupNames.CreatePath(_target, _header!, origin ?? _header!.ClusterId) : _target;
         var summary = WriteEnd(path, completedAt, highestBallot);
         _file.Complete(path);
         return summary;

@@ -28,6 +28,14 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
     /// <summary>Gets a value indicating whether a partial backup that lacks some of the cell's shards is accepted.</summary>
     public bool AllowsPartial { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether the cell is the whole cluster, so that it does not wait for the maps of other cells.
+    /// </summary>
+    public bool IsOnlyCell { get; init; }
+
+    /// <summary>Gets a value indicating whether the only cell keeps its epoch instead of exceeding that of the backup.</summary>
+    public bool IgnoresVersions { get; init; }
+
     private bool MayHaveChanged => _mayHaveChangedState || _loader is { MayHaveWritten: true };
 
     /// <summary>
@@ -35,9 +43,13 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
     /// </summary>
     /// <exception cref="BackupFileException">The file failed verification. Nothing was written.</exception>
     /// <exception cref="FirecloudException">The restore was refused or interrupted.</exception>
-    public async Task<BackupSummary> RunAsync(string file, IProgress<BulkProgress>? progress, CancellationToken stop)
+    public async Task<BackupSummary> RunAsync(string file, IProgress<BulkProgress>? progress, CancellationToken stop) =>
+        await RunAsync(FirecloudBackup.Verify(file, progress, stop), progress, stop).ConfigureAwait(false);
+
+    /// <summary>Restores the cell from a file that has been verified.</summary>
+    /// <exception cref="FirecloudException">The restore was refused or interrupted.</exception>
+    public async Task<BackupSummary> RunAsync(BackupSummary summary, IProgress<BulkProgress>? progress, CancellationToken stop)
     {
-        var summary = FirecloudBackup.Verify(file, progress, stop);
         var home = await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
         FirecloudBackup.CheckLimits(summary, home);
         if (home.Configuration.Placement is { IsSuspended: false, Map: var known } && !known.HasData(cell))
@@ -59,10 +71,13 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
             // Put the cell into restore mode. If it then becomes active with AwaitsRestore unset, another operator has resumed it
             // with the accept-loss command.
             await UntilAsync(own => !own.HasLostState, CellCommand.StartRestore, stop).ConfigureAwait(false);
-            ready = await UntilAsync(own => own.Status == PlacementStatus.Active, null, stop).ConfigureAwait(false);
+            CellCommand? resume = IsOnlyCell ? CellCommand.ResumeAlone : null;
+            ready = await UntilAsync(own => own.Status == PlacementStatus.Active, resume, stop).ConfigureAwait(false);
             if (!ready.AwaitsRestore)
                 throw new FirecloudRefusedException($"Another admin command resumed cell {cell} before it was restored.");
             CheckFile(summary.Header, ready); // Check again, because a newer cluster map may assign more shards to the cell.
+            if (IsOnlyCell)
+                await PrepareOnlyCellAsync(summary, ready, stop).ConfigureAwait(false);
             written = await WriteAsync(summary, ready, progress, stop).ConfigureAwait(false);
             var last = await UntilAsync(own => !own.AwaitsRestore || !HasKeptState(own), CellCommand.AcceptLoss, stop)
                 .ConfigureAwait(false);
@@ -86,6 +101,17 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
                     + $"Run a backup, which reports the affected keys as corrupt. {e.Message}"
             );
         }
+    }
+
+    // No other cell remembers the lost epoch, so only the backup can keep the fencing tokens increasing.
+    private async Task PrepareOnlyCellAsync(BackupSummary summary, Placement own, CancellationToken stop)
+    {
+        if (!own.IsOnlyKnownCell)
+            throw new FirecloudRefusedException("Another cell of the cluster is running. Restore only this one, with --cell 0.");
+        if (IgnoresVersions)
+            return;
+        var savedEpoch = Math.Max(summary.HighestEpoch, summary.Header.Epoch);
+        await new RestoreEpoch(client, summary.Header.Begun).RaiseSuspendedAsync(savedEpoch, own.Map, stop).ConfigureAwait(false);
     }
 
     // Restores the collections that an interrupted shard move has left incomplete: the target cell has the B-tree root, but some

@@ -17,6 +17,9 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     // How long to keep waiting for the other nodes after the first node has responded.
     private static readonly TimeSpan GracePeriod = TimeSpan.FromMilliseconds(200);
 
+    /// <summary>Gets the ID that the cell got at its latest bootstrap, or 0 if the node has not joined it yet.</summary>
+    public ulong BootstrapId { get; private init; }
+
     private bool IsPreferred { get; init; }
 
     // The client's rights at each responding node. They differ while an operator is changing the users.
@@ -71,6 +74,20 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
         return current;
     }
 
+    /// <summary>
+    /// Returns the ID by which backups are retained, which is the <see cref="BootstrapId"/> of cell 0. It differs from
+    /// <see cref="ClusterId"/> in a cluster that has lost its stores, or that was started from a copy of another's settings.
+    /// </summary>
+    /// <exception cref="FirecloudException">No member of cell 0 responded.</exception>
+    public async Task<ulong> FetchOriginAsync(FirecloudClient client, CancellationToken cancellationToken)
+    {
+        var (cell, map) = Configuration.Placement;
+        var first = cell == 0 ? this : await FetchAsync(client, map, map.FindCell(0)!, cancellationToken).ConfigureAwait(false);
+        return first.BootstrapId != 0
+            ? first.BootstrapId
+            : throw new FirecloudRefusedException("No node that responded has joined the cluster. Run 'firecloud doctor'.");
+    }
+
     /// <summary>Returns true if the client's key prefixes include a key, and thus all keys that start with it.</summary>
     public bool MayAccess(byte[] key)
     {
@@ -103,7 +120,7 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
         var responses = await Task.WhenAll(nodes.Select(QueryAsync)).ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
         var views = responses.Select(r => r.View).OfType<ClusterView>().ToList();
-        var newest = views.MaxBy(v => (v.IsPreferred, v.Configuration.Epoch, v.ClusterId != 0))
+        var newest = views.MaxBy(v => (v.IsPreferred, v.Configuration.Epoch, v.BootstrapId != 0))
             ?? throw new FirecloudRefusedException(string.Join(" ", responses.Select(r => r.Error)));
         return newest with { Rights = [.. views.Where(v => v.ClusterId == newest.ClusterId).SelectMany(v => v.Rights)] };
 
@@ -123,7 +140,7 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
                     stop.CancelAfter(GracePeriod);
                 var clusterId = reply.Configuration.GetClusterId(reply.ClusterId);
                 var view = new ClusterView(reply.Configuration, reply.Limits, clusterId);
-                return (view with { IsPreferred = isPreferred, Rights = [reply.Rights] }, null);
+                return (view with { BootstrapId = reply.ClusterId, IsPreferred = isPreferred, Rights = [reply.Rights] }, null);
             }
             catch (Exception e) when (e is FirecloudException or OperationCanceledException)
             {

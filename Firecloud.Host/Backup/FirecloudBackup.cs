@@ -58,19 +58,31 @@ internal static class FirecloudBackup
         return await client.RunAsync(LastBackup.Key.Bytes, write, RecordTimeout, CancellationToken.None).ConfigureAwait(false);
     }
 
-    /// <summary>Writes a backup like <see cref="BackupAsync"/>, but does not store its time in the cluster.</summary>
+    /// <summary>
+    /// Writes a backup like <see cref="BackupAsync"/>, but does not store its time in the cluster. Before it reads any key, it
+    /// passes the result of <see cref="ClusterView.FetchOriginAsync"/> to <paramref name="checkOrigin"/>, which may throw.
+    /// </summary>
     internal static async Task<BackupSummary> WriteAsync(
         FirecloudClient client,
         string target,
         bool allowsPartial,
         IProgress<BulkProgress>? progress,
-        CancellationToken cancellationToken
+        CancellationToken cancellationToken,
+        Action<ulong>? checkOrigin = null
     )
     {
         for (var attempt = 1; ; attempt++)
         {
             var stepName = attempt == 1 ? "backup" : $"backup, attempt {attempt} after a lost snapshot";
-            var (summary, loss) = await TryWriteAsync(client, target, allowsPartial, stepName, progress, cancellationToken)
+            var (summary, loss) = await TryWriteAsync(
+                    client,
+                    target,
+                    allowsPartial,
+                    checkOrigin,
+                    stepName,
+                    progress,
+                    cancellationToken
+                )
                 .ConfigureAwait(false);
             if (summary is not null)
                 return summary;
@@ -87,6 +99,7 @@ internal static class FirecloudBackup
         FirecloudClient client,
         string target,
         bool allowsPartial,
+        Action<ulong>? checkOrigin,
         string stepName,
         IProgress<BulkProgress>? progress,
         CancellationToken cancellationToken
@@ -105,8 +118,14 @@ internal static class FirecloudBackup
         await using var disposal = registration.ConfigureAwait(false);
         await registration.StartAsync(cancellationToken).ConfigureAwait(false);
         // An ID of 0 was fetched before the cluster bootstrapped. The registration has since succeeded, so fetch the real ID.
-        if (cluster.ClusterId == 0)
+        if (cluster.BootstrapId == 0)
             cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+        // A partial backup may lack cell 0, and neither deletes nor displaces other backups.
+        var origin =
+            missing.Length > 0
+                ? cluster.ClusterId
+                : await cluster.FetchOriginAsync(client, cancellationToken).ConfigureAwait(false);
+        checkOrigin?.Invoke(origin);
         writer.WriteHeader(cluster.CreateHeader(startedAt) with { MissingShards = missing });
         var elements = 0.0;
         var copiedElements = 0L;
@@ -126,7 +145,7 @@ internal static class FirecloudBackup
         await registration.RenewAsync(cancellationToken).ConfigureAwait(false);
         // The summary needs an upper bound on all ballots. The snapshot does not include promised ballots, so use the first
         // ballot of the next epoch.
-        var summary = (merged ?? writer).Complete(Now(client), new Ballot(scan.HighestEpoch + 1, 0, 0, 0));
+        var summary = (merged ?? writer).Complete(Now(client), new Ballot(scan.HighestEpoch + 1, 0, 0, 0), origin);
         step.Complete();
         return (summary, null);
 
@@ -175,7 +194,8 @@ internal static class FirecloudBackup
     /// Writes all keys of a backup to a running cluster, using ordinary puts. The target cluster may have different members,
     /// votes and shards than the source cluster. The restore first raises the target cluster's epoch. New versions and fencing
     /// tokens are therefore higher than those of the source cluster, including those issued after the backup. See "Fencing tokens
-    /// after data loss" in docs/operations/backups.md for the limits of this guarantee.
+    /// after data loss" in docs/operations/backups.md for the limits of this guarantee. A cluster that has lost all its stores and
+    /// refuses requests resumes when the restore is complete.
     /// </summary>
     /// <param name="client">A client that is connected to the target cluster.</param>
     /// <param name="file">The path of the backup file. The file is verified before anything is written.</param>
@@ -222,6 +242,17 @@ internal static class FirecloudBackup
                 RefusalReason.PermissionDenied,
                 "A restore requires the members' secret (--secret-file). Nothing was written."
             );
+        }
+        if (cluster.Configuration.Placement is { IsOnlyKnownCell: true } and ({ HasLostState: true } or { AwaitsRestore: true }))
+        {
+            var restore = new CellRestore(client, cell: 0)
+            {
+                IsOnlyCell = true,
+                IgnoresVersions = ignoreVersions,
+                AllowsOtherCluster = true,
+                AllowsPartial = allowsPartial,
+            };
+            return await restore.RunAsync(summary, progress, cancellationToken).ConfigureAwait(false);
         }
         await new RangeScanReader(client).GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
         var savedEpoch = Math.Max(summary.HighestEpoch, summary.Header.Epoch);

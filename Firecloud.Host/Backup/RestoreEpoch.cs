@@ -43,12 +43,16 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
         {
             throw new FirecloudOutcomeUnknownException(e.Message);
         }
-
-        // The new epoch is computed from the start time of this restore, in whole seconds. Wait for the next second, so that
-        // another restore of the same data computes a higher epoch than this one.
-        while (client.Time.GetUtcNow().ToUnixTimeSeconds() == _startedAt.ToUnixTimeSeconds())
-            await Task.Delay(RetryDelay, client.Time, cancellationToken).ConfigureAwait(false);
+        await WaitForNextSecondAsync(cancellationToken).ConfigureAwait(false);
         _raisedEpoch = target;
+    }
+
+    /// <summary>Raises the epoch of a cluster whose only cell awaits a restore, and therefore serves no range reads.</summary>
+    /// <exception cref="FirecloudException">The epoch could not be raised.</exception>
+    public async Task RaiseSuspendedAsync(uint savedEpoch, ClusterMap map, CancellationToken cancellationToken)
+    {
+        await ProposeAsync(GetTarget(savedEpoch), map, map.FindCell(0)!, cancellationToken).ConfigureAwait(false);
+        await WaitForNextSecondAsync(cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>
@@ -62,6 +66,14 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
             $"The epoch could not be raised to {epoch}, which is required to keep fencing tokens increasing. {reason} "
                 + "Use --ignore-versions if the data comes from this cluster, or if no client relies on its tokens or versions."
         );
+
+    // The new epoch is computed from the start time of this restore, in whole seconds. Wait for the next second, so that another
+    // restore of the same data computes a higher epoch than this one.
+    private async Task WaitForNextSecondAsync(CancellationToken cancellationToken)
+    {
+        while (client.Time.GetUtcNow().ToUnixTimeSeconds() == _startedAt.ToUnixTimeSeconds())
+            await Task.Delay(RetryDelay, client.Time, cancellationToken).ConfigureAwait(false);
+    }
 
     private uint GetTarget(uint savedEpoch)
     {

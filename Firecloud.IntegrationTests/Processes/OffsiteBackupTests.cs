@@ -62,7 +62,11 @@ public sealed class OffsiteBackupTests : IDisposable
         await RunAsync(0, restore.Replace("/etc/firecloud/firecloud.conf", cluster.ConfigFile(0), StringComparison.Ordinal));
         Assert.Equal(value, (await cluster.Client.GetAsync(Key))!.Value.ToArray());
         var snapshots = await RunAsync(0, "set -a; . ./environment; restic snapshots --json");
-        Assert.Single(JsonNode.Parse(snapshots.Output)!.AsArray());
+        var tag = $"{Assert.Single(JsonNode.Parse(snapshots.Output)!.AsArray())!["tags"]![0]}";
+
+        await RunAsync(2, ReadUnit());
+        await RunAsync(0, ReadCommands("--replaces").Replace("OLD_ID", tag.Split('=')[1], StringComparison.Ordinal));
+        await RunAsync(0, ReadUnit());
     }
 
     // Returns the code block that contains a text.

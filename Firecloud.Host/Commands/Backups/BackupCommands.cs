@@ -45,6 +45,16 @@ internal static class BackupCommands
         {
             Description = "If a cell is unavailable, save the other cells and mark the file as partial.",
         };
+        var restic = new Option<bool>("--restic")
+        {
+            Description =
+                "Treat the program as restic with its global options, and store the backup in its repository, unless that belongs to another cluster.",
+        };
+        var replaces = new Option<string?>("--replaces")
+        {
+            Description = "With --restic, take over the repository from the cluster with this ID. Its snapshots are kept.",
+            HelpName = "ID",
+        };
         var program = new ProgramArgument(ProgramUsage)
         {
             Description =
@@ -56,13 +66,16 @@ internal static class BackupCommands
             "Back up all keys of a running cluster to a file or a program.",
             target,
             keep,
-            partial
+            partial,
+            restic,
+            replaces
         );
         command.Arguments.Add(program);
         command.Subcommands.Add(CreateVerifyCommand());
         command.Validators.Add(result =>
         {
             var hasProgram = result.GetValue(program) is [_, ..];
+            var replaced = result.GetValue(replaces);
             var error = (result.GetValue(target), result.GetValue(keep)) switch
             {
                 (null, _) => "Specify a directory, a file, or - for standard output.",
@@ -71,6 +84,11 @@ internal static class BackupCommands
                 (BackupStreams.Name, not null) => "--keep does not apply to standard output or a program. Specify a directory.",
                 (BackupStreams.Name, _) when result.GetValue(Json) =>
                     "Standard output carries the backup or the output of the program. Omit --json.",
+                _ when !hasProgram && result.GetValue(restic) =>
+                    "--restic needs the program. Run: firecloud backup - --restic -- restic [GLOBAL OPTIONS].",
+                _ when replaced is not null && !result.GetValue(restic) => "--replaces requires --restic.",
+                _ when replaced is not null && ResticRepository.ParseId(replaced) is null =>
+                    $"--replaces {replaced} is not a cluster ID. Specify the hexadecimal ID from the refusal.",
                 _ when hasProgram && result.GetValue(partial) =>
                     "A program would store a partial backup like a complete one. Save it to a directory instead.",
                 _ when hasProgram && !Platform.UsesLinuxApis =>
@@ -88,7 +106,12 @@ internal static class BackupCommands
                     var name = parseResult.GetValue(target)!;
                     var allowsPartial = parseResult.GetValue(partial);
                     if (parseResult.GetValue(program) is [_, ..] commandLine)
-                        return await UploadAsync(client, commandLine, progress, cancellationToken);
+                    {
+                        var repository = parseResult.GetValue(restic)
+                            ? new ResticRepository(commandLine, ResticRepository.ParseId(parseResult.GetValue(replaces)))
+                            : null;
+                        return await UploadAsync(client, commandLine, repository, progress, cancellationToken);
+                    }
                     if (name == BackupStreams.Name)
                         return await PrintAsync(client, allowsPartial, progress, cancellationToken);
                     var count = parseResult.GetValue(keep);
@@ -122,18 +145,25 @@ internal static class BackupCommands
     private static async Task<Func<int>> UploadAsync(
         FirecloudClient client,
         string[] commandLine,
+        ResticRepository? repository,
         IProgress<BulkProgress>? progress,
         CancellationToken cancellationToken
     )
     {
-        var summary = await BackupStreams.UploadAsync(
-            path => FirecloudBackup.WriteAsync(client, path, allowsPartial: false, progress, cancellationToken),
-            new Uploader(commandLine),
-            cancellationToken
-        );
+        var summary = await (repository?.UploadAsync(WriteAsync, cancellationToken) ?? PassAsync(new Uploader(commandLine)));
         if (IsComplete(summary))
             await RecordAsync(client, summary);
         return () => PrintSummary(json: false, $"Saved {FormatSize(summary)} with {commandLine[0]}", summary);
+
+        Task<BackupSummary> WriteAsync(string path, Action<ulong>? checkOrigin) =>
+            FirecloudBackup.WriteAsync(client, path, allowsPartial: false, progress, cancellationToken, checkOrigin);
+
+        Task<BackupSummary> PassAsync(Uploader uploader) =>
+            BackupStreams.UploadAsync(
+                path => WriteAsync(path, checkOrigin: null),
+                file => uploader.UploadAsync(file, [], cancellationToken),
+                cancellationToken
+            );
     }
 
     // The time is not recorded, because this process cannot see whether the reader of its output fails.
@@ -165,7 +195,10 @@ internal static class BackupCommands
 
     private static Command CreateVerifyCommand()
     {
-        var file = new Argument<string>("FILE") { Description = "The backup file to verify, or - for standard input." };
+        var file = new Argument<string>("FILE")
+        {
+            Description = "The backup file to verify, a directory for its latest backup, or - for standard input.",
+        };
         var command = new Command("verify", "Check that a backup is complete and intact. No cluster is needed.") { file, Json };
         command.SetAction(
             async (parseResult, cancellationToken) =>

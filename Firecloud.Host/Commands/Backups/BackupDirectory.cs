@@ -29,11 +29,29 @@ internal static class BackupDirectory
         }
     }
 
-    /// <summary>
-    /// If the path is a directory with exactly one backup, returns that file's path. Otherwise, returns the path unchanged.
-    /// </summary>
-    public static string ResolveFile(string path) =>
-        Directory.Exists(path) && Directory.GetFiles(path, "*.backup", new EnumerationOptions()) is [var only] ? only : path;
+    /// <summary>Returns the only backup or the latest full backup in a directory, and any other path unchanged.</summary>
+    /// <exception cref="BackupFileException">The directory has backups of several clusters.</exception>
+    public static string ResolveFile(string path)
+    {
+        var files = Directory.Exists(path) ? Directory.GetFiles(path, "*.backup", new EnumerationOptions()) : [];
+        if (files is [var only])
+            return only;
+        var latest = files
+            .Order(StringComparer.Ordinal)
+            .GroupBy(file => BackupNames.GetOrigin(Path.GetFileName(file)))
+            .Where(cluster => cluster.Key is not null)
+            .Select(cluster => cluster.Last())
+            .ToList();
+        return latest switch
+        {
+            [] => path,
+            [var file] => file,
+            _ => throw new BackupFileException(
+                $"{path} has backups of {latest.Count} clusters, so specify a file. The latest of each cluster are: "
+                    + string.Join(", ", latest)
+            ),
+        };
+    }
 
     /// <summary>Deletes a cluster's old backups, and keeps the newest <paramref name="keep"/> intact ones.</summary>
     /// <param name="newest">The backup that was just written.</param>
@@ -45,11 +63,12 @@ internal static class BackupDirectory
     {
         var newFile = new FileInfo(newest.File);
         var clusterId = newest.Header.ClusterId;
+        var origin = BackupNames.GetOrigin(newFile.Name) ?? clusterId;
         FirecloudBackup.Verify(newest.File, progress: null, cancellationToken);
         // Prune only backups older than the new one, so that two concurrent runs cannot delete each other's new backups.
         var older = newFile
             .Directory!.GetFiles()
-            .Where(file => BackupNames.IsGenerated(file.Name, clusterId) && file.LinkTarget is null)
+            .Where(file => BackupNames.GetOrigin(file.Name) == origin && file.LinkTarget is null)
             .Where(file => string.CompareOrdinal(file.Name, newFile.Name) < 0)
             .Select(file => file.FullName)
             .OrderDescending(StringComparer.Ordinal);

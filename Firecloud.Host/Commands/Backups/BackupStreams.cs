@@ -32,7 +32,7 @@ internal static class BackupStreams
     /// <summary>Runs an operation that creates a backup file, verifies the file, and passes it to a program.</summary>
     public static Task<BackupSummary> UploadAsync(
         Func<string, Task<BackupSummary>> write,
-        Uploader uploader,
+        Func<FileStream, Task> upload,
         CancellationToken cancellationToken
     ) =>
         WithTemporaryFileAsync(async path =>
@@ -40,7 +40,7 @@ internal static class BackupStreams
             var summary = await write(path);
             FirecloudBackup.Verify(path, progress: null, cancellationToken);
             await using var file = File.OpenRead(path);
-            await uploader.UploadAsync(file, cancellationToken);
+            await upload(file);
             return summary;
         });
 

@@ -34,25 +34,46 @@ internal sealed class Uploader
         _arguments = commandLine[1..];
     }
 
-    /// <summary>Passes a temporary file to the program, and waits until the program has exited.</summary>
-    /// <exception cref="UploadFailedException">The program failed, or did not read the whole file.</exception>
-    public async Task UploadAsync(FileStream file, CancellationToken cancellationToken)
+    /// <summary>Gets a function that returns the explanation of a nonzero exit code, and the exit code of this process.</summary>
+    public Func<int, (string Advice, int ExitCode)> ExplainExit { get; init; } =
+        _ => ("Check its output.", ExitCodes.OutputFailed);
+
+    /// <summary>Runs the program with further arguments, and returns the start of its standard output.</summary>
+    /// <exception cref="UploadFailedException">The program failed.</exception>
+    public async Task<byte[]> QueryAsync(string[] arguments, int maxBytes, CancellationToken cancellationToken)
     {
-        // The open file stays readable, and a process that is killed during a long upload leaves no unencrypted data behind.
-        File.Delete(file.Name);
-        cancellationToken.ThrowIfCancellationRequested();
-        using var process = Start(file);
+        using var process = Start(new ProcessStartInfo(_path, [.. _arguments, .. arguments]) { RedirectStandardOutput = true });
+        var output = new byte[maxBytes];
+        int length;
         try
         {
-            await process.WaitForExitAsync(cancellationToken);
+            var stream = process.StandardOutput.BaseStream;
+            length = await stream.ReadAtLeastAsync(output, maxBytes, throwOnEndOfStream: false, cancellationToken);
         }
         catch (OperationCanceledException)
         {
             await TerminateAsync(process);
             throw;
         }
-        if (process.ExitCode != 0)
-            throw CreateError($"exited with code {process.ExitCode}. Check its output.");
+        if (length == maxBytes)
+            process.Kill(entireProcessTree: true);
+        else
+            await WaitForSuccessAsync(process, cancellationToken);
+        return output[..length];
+    }
+
+    /// <summary>Passes a temporary file and further arguments to the program, and waits until the program has exited.</summary>
+    /// <exception cref="UploadFailedException">The program failed, or did not read the whole file.</exception>
+    public async Task UploadAsync(FileStream file, string[] arguments, CancellationToken cancellationToken)
+    {
+        // The open file stays readable, and a process that is killed during a long upload leaves no unencrypted data behind.
+        File.Delete(file.Name);
+        cancellationToken.ThrowIfCancellationRequested();
+        // Process cannot redirect standard input to a file, so the program inherits it.
+        if (Libc.dup2((int)file.SafeFileHandle.DangerousGetHandle(), StandardInput) < 0)
+            throw CreateError("cannot be given the backup as its standard input. Run the command again.");
+        using var process = Start(new ProcessStartInfo(_path, [.. _arguments, .. arguments]));
+        await WaitForSuccessAsync(process, cancellationToken);
         // Both processes share the position in the file.
         long readBytes = Libc.lseek(StandardInput, 0, (int)SeekOrigin.Current);
         if (readBytes != file.Length)
@@ -73,14 +94,28 @@ internal sealed class Uploader
         }
     }
 
-    // Process cannot redirect standard input to a file, so the program inherits it.
-    private Process Start(FileStream file)
+    private async Task WaitForSuccessAsync(Process process, CancellationToken cancellationToken)
     {
-        if (Libc.dup2((int)file.SafeFileHandle.DangerousGetHandle(), StandardInput) < 0)
-            throw CreateError("cannot be given the backup as its standard input. Run the command again.");
         try
         {
-            return Process.Start(_path, _arguments);
+            await process.WaitForExitAsync(cancellationToken);
+        }
+        catch (OperationCanceledException)
+        {
+            await TerminateAsync(process);
+            throw;
+        }
+        if (process.ExitCode == 0)
+            return;
+        var (advice, exitCode) = ExplainExit(process.ExitCode);
+        throw CreateError($"exited with code {process.ExitCode}. {advice}", exitCode);
+    }
+
+    private Process Start(ProcessStartInfo info)
+    {
+        try
+        {
+            return Process.Start(info)!;
         }
         catch (Win32Exception e)
         {
