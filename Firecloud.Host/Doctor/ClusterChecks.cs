@@ -10,7 +10,7 @@ namespace Firecloud.Host.Doctor;
 /// <param name="Address">The address (host:port) of the affected node.</param>
 /// <param name="Problem">A description of the problem, including the measured value.</param>
 /// <param name="Remedy">The recommended action for the operator.</param>
-/// <param name="IsNotice">True if the finding concerns a client, and therefore does not affect the exit code.</param>
+/// <param name="IsNotice">True if the finding need not be a fault of the cluster, so it does not affect the exit code.</param>
 internal sealed record Finding(string Address, string Problem, string Remedy, bool IsNotice = false);
 
 /// <summary>The result of a status request to one node.</summary>

@@ -137,6 +137,7 @@ public sealed class DoctorCommandTests
                 1,
                 "127.0.0.1:1  The node is not responding, and no member has this address.\n"
                     + "  If the node was replaced or removed, remove it from --node and FIRECLOUD_NODES.\n"
+                    + "Last backup: none.\n"
             ),
             (report.ExitCode, report.Output)
         );

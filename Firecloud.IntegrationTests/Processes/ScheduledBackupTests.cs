@@ -78,8 +78,32 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
     public async Task Backup_creates_a_missing_directory_and_can_run_again()
     {
         await RunAsync(0, "firecloud backup backups && firecloud backup verify backups && firecloud backup backups");
+        var files = Directory.GetFiles(Path.Combine(_directory, "backups"));
+        Assert.Equal(2, files.Length);
+        Assert.Equal(files.Max(StringComparer.Ordinal), BackupDirectory.ResolveFile(Path.Combine(_directory, "backups")));
+        WriteBackup(day: 0, clusterId: 1, Path.Combine(_directory, "backups"));
         await RunAsync(2, "firecloud restore backups");
-        Assert.Equal(2, Directory.GetFiles(Path.Combine(_directory, "backups")).Length);
+    }
+
+    [Fact]
+    public async Task Status_doctor_and_the_status_endpoint_show_the_last_backup()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], settings: "firecloud.http.listen = \"127.0.0.1:0\"");
+        var target = $"--node {cluster.GetEndpoint(0)}";
+        Assert.Contains("Last backup: none.", (await RunAsync(0, $"firecloud status {target}")).Output, StringComparison.Ordinal);
+        var savedAt = DateTimeOffset.UtcNow.AddHours(-30.5);
+        var savedMs = savedAt.ToUnixTimeMilliseconds();
+        await using var client = FirecloudClient.For(cluster.System(0));
+        await client.RunAsync(LastBackup.Key.Bytes, LastBackup.CreateWrite(savedMs), Polling.Timeout, default);
+
+        var status = await RunAsync(0, $"firecloud status {target}; firecloud status --json {target}");
+        var doctor = await RunAsync(0, $"firecloud doctor {target}");
+        using var http = new HttpClient();
+        var page = await http.GetStringAsync($"http://{(await cluster.StartWebServerAsync(0)).Address}/api/v1/status");
+
+        Assert.Matches($"(?s)Last backup: {savedAt:u} .30 h .*\"lastBackupMs\": {savedMs}", status.Output);
+        Assert.Matches($"(?s)no backup from the last 26 hours.*Last backup: {savedAt:u}", doctor.Output);
+        Assert.Contains($"\"lastBackupMs\":{savedMs}", page, StringComparison.Ordinal);
     }
 
     [Fact]

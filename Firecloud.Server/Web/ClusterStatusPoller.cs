@@ -31,6 +31,7 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
     private readonly FirecloudNode _node;
     private readonly NodeCalls _members;
     private readonly TimeProvider _time;
+    private readonly LastBackupReader _lastBackup;
     private readonly CancellationTokenSource _stopping = new();
     private readonly SemaphoreSlim _gate = new(1);
     private readonly Dictionary<string, (long AtMs, NodeStatus? Status)> _lastStatuses = [];
@@ -44,6 +45,7 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
         _node = node;
         _members = members;
         _time = time;
+        _lastBackup = new LastBackupReader(node, time);
         _localPolling = PollLocalNodeAsync();
     }
 
@@ -64,7 +66,9 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
                 .Configuration.Members.Where(m => m != Firecloud.Protocol.Model.Member.Vacant)
                 .Select(m => $"{m}")
                 .ToArray();
+            var reading = _node.Service.Outage is null ? _lastBackup.RefreshAsync() : Task.CompletedTask;
             var statuses = await Task.WhenAll(members.Select(TryGetStatusAsync));
+            await reading;
             for (var i = 0; i < members.Length; i++)
                 RecordChanges(members[i], statuses[i]);
             foreach (var formerMember in _lastStatuses.Keys.Except(members).ToArray())
@@ -142,6 +146,8 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
     {
         json.WriteNumber("node", _node.Settings.Self);
         json.WriteNumber("timeMs", _time.UnixMs());
+        if (_lastBackup.UnixMs is { } lastBackupMs)
+            json.WriteNumber("lastBackupMs", lastBackupMs);
         json.WriteStartArray("nodes");
         for (var i = 0; i < members.Length; i++)
         {

@@ -7,7 +7,6 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Timing;
@@ -18,21 +17,21 @@ namespace Firecloud.Server.Web;
 internal sealed class NodeMetrics : IDisposable
 {
     private const int CacheDurationMs = 500;
-    private const int BackupReadTimeoutMs = 500;
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(1);
 
     private readonly FirecloudNode _node;
     private readonly TimeProvider _time;
     private readonly Meter _meter;
     private readonly Lock _lock = new();
+    private readonly LastBackupReader _lastBackup;
     private NodeStatus? _status;
-    private long _lastBackupUnixMs = -1; // The value is negative until the first successful read.
     private long _statusTimeMs = long.MinValue / 2;
 
     public NodeMetrics(FirecloudNode node, TimeProvider time)
     {
         _node = node;
         _time = time;
+        _lastBackup = new LastBackupReader(node, time);
         _meter = new Meter(new MeterOptions(NodeTelemetry.Name) { Scope = this });
         AddCounterMetrics();
         AddMembershipMetrics();
@@ -134,7 +133,7 @@ internal sealed class NodeMetrics : IDisposable
         );
         _meter.CreateObservableGauge(
             "firecloud.backup.last_success_timestamp",
-            () => Measure<long>(_ => Volatile.Read(ref _lastBackupUnixMs) is >= 0 and var ms ? [new(ms / 1000)] : []),
+            () => Measure<long>(_ => _lastBackup.UnixMs is { } ms ? [new(ms / 1000)] : []),
             "s",
             "The Unix time at which the last successful backup of the cluster started, or 0 if there has been none."
         );
@@ -334,28 +333,12 @@ internal sealed class NodeMetrics : IDisposable
         {
             var status = await _node.StatusAsync(StatusTimeout);
             if (status.Serving)
-                await ReadLastBackupAsync();
+                await _lastBackup.RefreshAsync();
             return status;
         }
         catch (AskTimeoutException)
         {
             return null;
-        }
-    }
-
-    // If the read fails, keep the last known backup time, so that an outage neither raises nor clears the backup alert.
-    private async Task ReadLastBackupAsync()
-    {
-        var read = new PendingCall(LastBackup.Key, Operation.Get, BackupReadTimeoutMs) { IsInternal = true };
-        _node.Submit(read);
-        try
-        {
-            if (await read.Task.WaitAsync(StatusTimeout, _time) is { Kind: ResultKind.Done } result)
-                Volatile.Write(ref _lastBackupUnixMs, LastBackup.DecodeUnixMs(result.Value));
-        }
-        catch (TimeoutException)
-        {
-            // A stalled coordinator must not block the other metrics.
         }
     }
 

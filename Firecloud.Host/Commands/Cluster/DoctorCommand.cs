@@ -44,7 +44,8 @@ internal static class DoctorCommand
                             timeout,
                             cancellationToken
                         );
-                        return Print(ClusterChecks.FindProblems(survey.Nodes, survey.Cells), parseResult.GetValue(json));
+                        var backup = await BackupAge.ReadAsync(client, survey, cancellationToken);
+                        return PrintCluster(survey, backup, parseResult.GetValue(json));
                     })
         );
         return command;
@@ -65,6 +66,14 @@ internal static class DoctorCommand
         if (isRunning && !json)
             Console.WriteLine("The node is running, so its ports and its data directory were not checked.");
         return Print(findings, json);
+    }
+
+    private static int PrintCluster(ClusterSurvey survey, BackupAge? backup, bool json)
+    {
+        var exitCode = Print([.. ClusterChecks.FindProblems(survey.Nodes, survey.Cells), .. backup?.FindProblems() ?? []], json);
+        if (backup is not null && !json)
+            Console.WriteLine(backup.Describe());
+        return exitCode;
     }
 
     private static int Print(IReadOnlyList<Finding> findings, bool json)

@@ -48,10 +48,11 @@ internal static class StatusCommand
             await using var client = await FirecloudClient.ConnectAsync(nodes, options, cancellationToken);
             var survey = await SurveyAsync(parseResult, client, nodes, options.OperationTimeout, cancellationToken);
             var faults = ClusterChecks.FindFaults(survey.Nodes, survey.Cells);
+            var backup = await BackupAge.ReadAsync(client, survey, cancellationToken);
             if (json)
-                Console.WriteLine(ToJson(survey, faults).ToJsonString(new() { WriteIndented = true }));
+                Console.WriteLine(ToJson(survey, faults, backup).ToJsonString(new() { WriteIndented = true }));
             else
-                StatusTable.Print(survey, faults);
+                PrintText(survey, faults, backup);
             return faults.Count == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
         }
         catch (FirecloudException e)
@@ -80,15 +81,16 @@ internal static class StatusCommand
                 if (survey.Members.Count > 0)
                     seeds = [.. survey.Members.Select(m => m.Address), .. nodes];
                 var faults = ClusterChecks.FindFaults(survey.Nodes, survey.Cells);
+                var backup = await BackupAge.ReadAsync(client, survey, cancellationToken);
                 if (json)
                 {
-                    Console.WriteLine(ToJson(survey, faults).ToJsonString());
+                    Console.WriteLine(ToJson(survey, faults, backup).ToJsonString());
                 }
                 else
                 {
                     // Clear does nothing if the output is not a terminal.
                     AnsiConsole.Clear();
-                    StatusTable.Print(survey, faults);
+                    PrintText(survey, faults, backup);
                 }
                 await Task.Delay(1000, cancellationToken);
             }
@@ -125,14 +127,23 @@ internal static class StatusCommand
         return ConnectionDefaults.For(parseResult.CommandResult).UsesConfiguredNodes ? survey.WithoutFormerMembers() : survey;
     }
 
-    private static JsonArray ToJson(ClusterSurvey survey, IReadOnlyList<Finding> faults) =>
-        new([.. survey.Nodes.Select(n => ToJson(n, faults))]);
+    private static void PrintText(ClusterSurvey survey, IReadOnlyList<Finding> faults, BackupAge? backup)
+    {
+        StatusTable.Print(survey, faults);
+        if (backup is not null)
+            AnsiConsole.WriteLine(backup.Describe());
+    }
 
-    private static JsonNode ToJson(NodeProbeResult node, IReadOnlyList<Finding> faults)
+    private static JsonArray ToJson(ClusterSurvey survey, IReadOnlyList<Finding> faults, BackupAge? backup) =>
+        new([.. survey.Nodes.Select(n => ToJson(n, faults, backup))]);
+
+    private static JsonNode ToJson(NodeProbeResult node, IReadOnlyList<Finding> faults, BackupAge? backup)
     {
         var json = node.Status is null
             ? new JsonObject { ["address"] = node.Node, ["state"] = "unresponsive" }
             : JsonNode.Parse(node.Status.ToJson())!;
+        if (node.Status is not null)
+            json["lastBackupMs"] = backup?.UnixMs;
         json["problems"] = new JsonArray([.. faults.Where(f => f.Address == node.Node).Select(f => (JsonNode)f.Problem)]);
         return json;
     }

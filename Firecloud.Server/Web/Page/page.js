@@ -425,6 +425,12 @@ function showSummary({ severity, text }) {
     document.title = `${{ good: "✓", warn: "⚠", bad: "✕" }[severity]} ${text} – Firecloud`;
 }
 
+function describeLastBackup({ lastBackupMs, timeMs }) {
+    if (lastBackupMs === undefined) return "";
+    return lastBackupMs === 0 ? "Last backup: none."
+        : `Last backup: ${formatTime(lastBackupMs)} (${formatDuration(Math.max(0, timeMs - lastBackupMs))} ago).`;
+}
+
 function showCluster(cluster) {
     applySnapshot(cluster);
     const routes = getAllRoutes();
@@ -432,6 +438,7 @@ function showCluster(cluster) {
     showSummary(summarize(routes));
     update($("here"), localNode?.address ?? "");
     update($("notes"), buildNotes(routes));
+    update($("last-backup"), describeLastBackup(cluster));
     for (const part of [showCells, showLinks, showDiagram, showNodes, showOperations, showLoad]) part(routes);
     showEvents(cluster.events ?? []);
     update($("addresses"), nodes.map(n => h("option", { value: n.address })));

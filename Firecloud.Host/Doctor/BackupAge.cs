@@ -1,0 +1,52 @@
+using System.Globalization;
+using Firecloud.Client;
+using Firecloud.Protocol.Model;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Host.Doctor;
+
+/// <summary>The time of a cluster's last successful backup.</summary>
+/// <param name="Address">The address of a serving node.</param>
+/// <param name="UnixMs">The start of the backup in Unix milliseconds, or 0 if there has been none.</param>
+/// <param name="NowMs">The current time in Unix milliseconds.</param>
+internal sealed record BackupAge(string Address, long UnixMs, long NowMs)
+{
+    // The alert FirecloudBackupTooOld has the same threshold.
+    private const int MaxAgeHours = 26;
+
+    private static readonly TimeSpan ReadTimeout = TimeSpan.FromSeconds(1);
+
+    private TimeSpan Age => TimeSpan.FromMilliseconds(Math.Max(0, NowMs - UnixMs));
+
+    /// <summary>Reads the time, and returns null if the cluster does not serve the key or the client may not read it.</summary>
+    public static async Task<BackupAge?> ReadAsync(FirecloudClient client, ClusterSurvey survey, CancellationToken stop)
+    {
+        if (survey.Statuses.FirstOrDefault(status => status is { Serving: true, SuspensionReason: null }) is not { } serving)
+            return null;
+        var key = new StoreKey(LastBackup.Key.Bytes) { IsInternal = true };
+        var result = await client.RunAsync(key, Operation.Get, ReadTimeout, stop);
+        return result.Kind == ResultKind.Done
+            ? new BackupAge(serving.Address, LastBackup.DecodeUnixMs(result.Value), client.Time.UnixMs())
+            : null;
+    }
+
+    public string Describe() =>
+        UnixMs == 0
+            ? "Last backup: none."
+            : string.Create(
+                CultureInfo.InvariantCulture,
+                $"Last backup: {DateTimeOffset.FromUnixTimeMilliseconds(UnixMs):u} ({(long)Age.TotalHours} h {Age.Minutes} min ago)."
+            );
+
+    /// <summary>Reports an old backup as a notice, because the schedule of the backups is unknown.</summary>
+    public IEnumerable<Finding> FindProblems()
+    {
+        if (UnixMs != 0 && Age.TotalHours > MaxAgeHours)
+            yield return new Finding(
+                Address,
+                $"The cluster has no backup from the last {MaxAgeHours} hours.",
+                "Check the log of the firecloud-backup service or CronJob. To schedule backups, see docs/operations/backups.md.",
+                IsNotice: true
+            );
+    }
+}
