@@ -38,4 +38,23 @@ public sealed class ClusterHealthTests
         Task<ProcessResult> RunAsync(params string[] command) =>
             Command.RunAsync(Command.Host([.. command, "--node", cluster.GetEndpoint(1)]));
     }
+
+    [Fact]
+    public async Task Cell_id_writes_no_file_while_a_member_of_a_new_cluster_has_never_voted()
+    {
+        using var directory = new WorkDirectory();
+        await using var cluster = InProcessCluster.CreateStopped(directory.Path, "");
+        cluster.StartNode(0);
+        cluster.StartNode(1);
+        await cluster.UntilAsync(0, status => status.Members[1].Reachable);
+        await Command.RunAsync(Command.Host("bootstrap", "--node", cluster.GetEndpoint(0)));
+        await cluster.UntilAsync(0, status => status.Serving);
+        await cluster.UntilAsync(1, status => status.Serving);
+        var file = Path.Combine(directory.Path, "cluster-id");
+
+        var run = await Command.RunAsync(Command.Host("cell", "id", "--output", file, "--node", cluster.GetEndpoint(0)));
+
+        Assert.Contains($"{cluster.GetEndpoint(2)} is not voting", run.Errors, StringComparison.Ordinal);
+        Assert.False(File.Exists(file));
+    }
 }

@@ -82,6 +82,67 @@ public sealed class ChartInstallTests
     }
 
     [ConditionalFact(Needs.Helm, Needs.Kubernetes)]
+    public async Task Update_replaces_a_ready_pod_only_after_all_members_have_been_ready_for_30_seconds()
+    {
+        await using var kubernetes = new KubernetesServers();
+        await kubernetes.WaitUntilReadyAsync();
+        kubernetes.StartControllers();
+        await kubernetes.AddWorkersAsync("abc");
+        await AddVolumesAsync(kubernetes);
+        await RunHelmAsync(kubernetes, "install", "db", Chart.SourceDirectory, "--wait", "--set=image.repository=firecloud");
+        await SetMasterStatusAsync(Ready.Replace("True", "False", StringComparison.Ordinal), available: 3);
+
+        var upgrade = await kubernetes.RunHelmAsync(
+            "upgrade",
+            "db",
+            Chart.SourceDirectory,
+            "--reuse-values",
+            "--set=image.tag=9.9.9"
+        );
+        Assert.True(upgrade.ExitCode == 0, $"{upgrade}");
+        await Polling.UntilAsync(async () => (await GetAsync("events")).Contains("ready for 30 s", StringComparison.Ordinal));
+        await AssertRefusedAsync();
+
+        var now = DateTime.UtcNow.ToString("s", null);
+        await SetMasterStatusAsync(Ready.Replace("2020-01-01T00:00:00", now, StringComparison.Ordinal), available: 3);
+        await Polling.UntilAsync(async () => await GetAsync("statefulset/db", "-o=jsonpath={.status.readyReplicas}") == "4");
+        await AssertRefusedAsync();
+
+        await SetStatusAsync(kubernetes, await GetMasterAsync(), Ready);
+        await Polling.UntilAsync(async () =>
+        {
+            await UpdatePodsAsync(kubernetes);
+            return await GetAsync("statefulset/db", "-o=jsonpath={.status.updatedReplicas} {.status.availableReplicas}") == "4 4";
+        });
+        await RunHelmAsync(kubernetes, "uninstall", "db");
+        await Polling.UntilAsync(async () =>
+        {
+            await UpdatePodsAsync(kubernetes);
+            return await ListAsync(kubernetes, Members) is [];
+        });
+
+        async Task AssertRefusedAsync()
+        {
+            var run = await kubernetes.RunKubectlAsync("", "delete", "pod/db-3", "--wait=false");
+            Assert.Contains("ready for 30 s", run.Errors, StringComparison.Ordinal);
+            Assert.All(await ListAsync(kubernetes, Members), pod => Assert.Null(pod["metadata"]!["deletionTimestamp"]));
+        }
+
+        async Task SetMasterStatusAsync(string status, int available)
+        {
+            await SetStatusAsync(kubernetes, await GetMasterAsync(), status);
+            await Polling.UntilAsync(async () =>
+                await GetAsync("statefulset/db", "-o=jsonpath={.status.availableReplicas}") == $"{available}"
+            );
+        }
+
+        Task<JsonNode> GetMasterAsync() => kubernetes.SendAsync(HttpMethod.Get, $"{Pods}/db-0");
+
+        async Task<string> GetAsync(params string[] arguments) =>
+            (await kubernetes.RunKubectlAsync("", ["get", .. arguments])).Output.Trim();
+    }
+
+    [ConditionalFact(Needs.Helm, Needs.Kubernetes)]
     public async Task Chart_scales_to_the_configured_cell_count_and_deletes_pods_only_after_they_are_drained()
     {
         await using var kubernetes = new KubernetesServers();
@@ -120,7 +181,7 @@ public sealed class ChartInstallTests
         await ScaleAsync(1);
         Assert.Equal("db", await GetAsync("statefulset", "metadata.name"));
         Assert.Equal("db", await GetAsync("pdb", "metadata.name"));
-        Assert.Empty(await GetAsync("configmap", "data.cluster-id"));
+        Assert.Equal(ClusterId, await GetAsync("configmap", "data.cluster-id"));
 
         await ScaleAsync(2);
         Assert.Equal(volumes, await GetAsync("pvc", "metadata.uid"));
@@ -190,7 +251,8 @@ public sealed class ChartInstallTests
             var pods = await ListAsync(kubernetes, "fieldSelector=status.phase=Pending,spec.serviceAccountName=db-cells");
             found = pods.FirstOrDefault(pod =>
                 pod["metadata"]!["deletionTimestamp"] is null
-                && Chart.GetArguments(Chart.GetContainers(pod["spec"]!)[^2]).Length == 2 + cells
+                && Chart.GetArguments(Chart.GetContainers(pod["spec"]!)[^2]) is ["cell", "apply", .. var listed]
+                && listed.Length == cells
             );
             return found is not null;
         });

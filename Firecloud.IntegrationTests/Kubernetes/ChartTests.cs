@@ -41,7 +41,8 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
         var chart = await Chart.RenderAsync();
         _pods = await PodCluster.CreateAsync(chart);
         CreateSecrets();
-        await Pods.RunAsync(chart.Find("Job")["spec"]!["template"]!);
+        var bind = await Chart.RenderAsync("--show-only=templates/backup.yaml");
+        await Pods.RunAsync(bind.Find("Job")["spec"]!["template"]!);
         await Pods.StartAsync(AllMembers);
         await WriteDuringAsync("No fault", () => Task.Delay(TimeSpan.FromSeconds(3)));
         await Pods.RunAsync(chart.Find("Pod"));
@@ -86,7 +87,7 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
         Array.ForEach(AllMembers, member => Directory.Delete(Pods.GetVolume($"data-firecloud-{member}"), recursive: true));
         await Pods.StartUnreadyAsync(AllMembers);
         var job = await RenderCellsJobAsync(1);
-        var apply = job["initContainers"]![0]!;
+        var apply = job["initContainers"]!.AsArray()[^1]!;
         apply["args"]!.AsArray().Add("--wait=5s");
         await Polling.UntilAsync(async () =>
         {
@@ -117,8 +118,6 @@ public sealed class ChartTests(ITestOutputHelper output) : IAsyncLifetime
             var arguments = Chart.GetArguments(container);
             if (arguments[0] == "apply")
                 File.Move($"{Pods.GetVolume("tmp-firecloud--1")}/cluster-id", file, overwrite: true);
-            if (arguments.Contains("configmap/firecloud-cluster-id"))
-                File.Delete(file);
             if (arguments[0] != "cell")
                 continue;
             var run = await Pods.RunContainerAsync(job, container);

@@ -53,6 +53,15 @@ public sealed class ChartValuesTests
     }
 
     [ConditionalFact(Needs.Helm)]
+    public async Task Manual_updates_need_no_cluster_wide_resource_and_replace_no_pod()
+    {
+        var chart = await Chart.RenderAsync("--set=updates=manual");
+
+        Assert.DoesNotContain("ValidatingAdmissionPolicy", chart.Yaml, StringComparison.Ordinal);
+        Assert.Equal("OnDelete", $"{chart.Find("StatefulSet")["spec"]!["updateStrategy"]!["type"]}");
+    }
+
+    [ConditionalFact(Needs.Helm)]
     public async Task Network_policy_opens_each_port_only_to_selected_pods()
     {
         var chart = await Chart.RenderAsync();
@@ -84,7 +93,7 @@ public sealed class ChartValuesTests
     {
         var charts = await Task.WhenAll(Chart.RenderAsync(), Chart.RenderAsync("--set=cells=16"));
 
-        Assert.Empty(charts[0].FindAll("Role"));
+        Assert.Equal("configmaps", $"{Assert.Single(charts[0].Find("Role")["rules"]!.AsArray())!["resources"]![0]}");
         // A StatefulSet's selector is immutable, so it must stay the same as in chart version 1.0.0 for upgrades to work.
         Assert.Equal(
             """{"matchLabels":{"app.kubernetes.io/instance":"firecloud","app.kubernetes.io/name":"firecloud"}}""",
@@ -106,7 +115,9 @@ public sealed class ChartValuesTests
     public async Task Conventional_values_apply_to_members_and_commands()
     {
         var chart = await Chart.RenderAsync("--set=fullnameOverride=db,podLabels.a=b,podAnnotations.c=d,priorityClassName=high");
-        Assert.All(chart.Resources, resource => Assert.Matches("^db(-|$)", $"{resource["metadata"]!["name"]}"));
+        Assert.All(chart.Resources, resource =>
+            Assert.Matches(@"^(firecloud-updates\.default\.)?db(-|$)", $"{resource["metadata"]!["name"]}")
+        );
         foreach (var pod in new[] { chart.Find("StatefulSet")["spec"]!["template"]!, chart.Find("Pod") })
         {
             Assert.Equal("b", $"{pod["metadata"]!["labels"]!["a"]}");

@@ -14,7 +14,7 @@ image:
   # An empty string selects the version of the chart. A tag must name one version, so that a restart never upgrades a node.
   tag: ""
   pullSecrets: []
-  # The image with which the Job of `cells` runs kubectl. An empty string selects one from registry.k8s.io.
+  # The image with which the chart's Job runs kubectl. An empty string selects one from registry.k8s.io.
   kubectl: ""
 
 # The Secret with the keys "members" (the member secret) and "users.conf". Generate the password of each user with
@@ -57,6 +57,10 @@ resources:
 # A node needs up to 10 s to hand over its shards and to complete its requests.
 terminationGracePeriodSeconds: 30
 
+# With "automatic", Kubernetes replaces the pods after an update, and an admission policy keeps it from taking the quorum. That
+# policy needs the right to create cluster-wide resources. With "manual", you delete each pod yourself.
+updates: automatic
+
 clusterDomain: cluster.local
 
 # Further settings as environment variables, such as FIRECLOUD__LIMITS__VALUE: 2 MiB.
@@ -80,12 +84,14 @@ backup:
     secretName: ""
     # An image with cp and a statically linked /usr/bin/restic. An empty string selects one from Docker Hub.
     image: ""
+    # The ID of a lost cluster whose repository this one takes over after its restore. Leave it empty in a restore drill.
+    replaces: ""
   # Without restic, the volume needs space for the retained backups and two more.
   size: 100Gi
   className: ""
 
 restore:
-  # The ID of a restic snapshot or "latest", or without restic the name of a file on the backup volume. If it is set, an
+  # "latest", the ID of a restic snapshot, or without restic the name of a file on the backup volume. If it is set, an
   # installation or upgrade runs a Job that restores the backup.
   file: ""
   # The options of `firecloud restore`, such as ["--prefix=jobs:", "--add-prefix=restored:"] or ["--resume"].

@@ -6,6 +6,7 @@ using Firecloud.Host.Doctor;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Commands.Cluster;
 
@@ -44,6 +45,12 @@ internal sealed class CellCommandRun(
         // Accept the cluster ID only from a serving member. A member that is recovering from data loss reports a different ID.
         if (!Cluster.Reference.Serving || (Cluster.Reference.ScaleOut?.ClusterId ?? Cluster.Reference.Cluster) is not { } id)
             throw new FirecloudRefusedException("No member is serving requests. Run 'firecloud doctor' for a diagnosis.");
+        // A member that gets the ID before its first vote would take the new cluster for a lost one, and suspend it.
+        var mayBeNew = Cluster.Reference is { Epoch: Epochs.First, ScaleOut: null or { HasGrown: false } };
+        if (file is not null && mayBeNew && Cluster.Reference.Members.FirstOrDefault(member => !member.Voting) is { } absent)
+            throw new FirecloudRefusedException(
+                $"The ID was not written, because {absent.Address} is not voting. Start it first."
+            );
         try
         {
             await (file is null ? Task.CompletedTask : File.WriteAllTextAsync(file, id, token));

@@ -28,6 +28,12 @@ app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* The annotations, as JSON, that keep Helm, Argo CD and Flux from deleting a resource. */}}
+{{- define "firecloud.keep" -}}
+{{- $annotations := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false" }}
+{{- set $annotations "kustomize.toolkit.fluxcd.io/prune" "disabled" | toJson }}
+{{- end }}
+
 {{- define "firecloud.image" -}}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}

@@ -38,19 +38,23 @@ spec:
     spec:
       # A job that hangs would prevent all later jobs.
       activeDeadlineSeconds: 43200
-      # Exit code 1 means that the backup lacks a corrupt collection. Each retry would only add another such file.
+      # The retries must outlast the 30 minutes after which restic considers the lock of a killed job stale.
+      backoffLimit: 12
+      # The codes are those that firecloud-backup.service explains. A retry would fail again, or only add another backup.
       podFailurePolicy:
         rules:
           - action: FailJob
-            onExitCodes: { operator: In, values: [1] }
+            onExitCodes: { operator: In, values: [1, 2, 10, 12] }
       template:
         {{- $keep := toString .Values.backup.keep }}
         {{- if $usesRestic }}
-        {{- $upload := "backup - -- /tools/restic backup --host firecloud --stdin --stdin-filename firecloud.backup" }}
-        {{- $forget := list "forget" "--host" "firecloud" "--keep-last" $keep "--keep-daily" $keep "--prune" }}
-        {{- $steps := list (dict "name" "firecloud" "args" (splitList " " $upload)) }}
-        {{- /* The stale lock of a killed job would block the last step. */}}
-        {{- $steps = append $steps (dict "name" "unlock" "restic" true "args" (list "unlock")) }}
+        {{- $upload := list "backup" "-" "--restic" }}
+        {{- with .Values.backup.restic.replaces }}
+        {{- $upload = concat $upload (list "--replaces" .) }}
+        {{- end }}
+        {{- $forget := list "forget" "--host" "firecloud" "--group-by" "host,paths,tags" }}
+        {{- $forget = concat $forget (list "--keep-last" $keep "--keep-daily" $keep "--prune") }}
+        {{- $steps := list (dict "name" "firecloud" "args" (concat $upload (list "--" "/tools/restic"))) }}
         {{- $steps = append $steps (dict "name" "forget" "restic" true "args" $forget) }}
         {{- include "firecloud.resticPod" (dict "root" . "steps" $steps "secretKey" "backup") | nindent 8 }}
         {{- else }}

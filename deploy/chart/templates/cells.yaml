@@ -1,6 +1,6 @@
-{{- if .Values.cells }}
+{{- /* The Job stores the cluster ID outside the volumes. If `cells` is set, it then adds and removes cells. */}}
 {{- $name := include "firecloud.fullname" . }}
-{{- $count := int .Values.cells }}
+{{- $count := int (.Values.cells | default 0) }}
 {{- $configMap := print $name "-cluster-id" }}
 {{- $apply := list "cell" "apply" }}
 {{- range until $count }}
@@ -13,9 +13,6 @@
 {{- $cell := include "firecloud.cell" (list $ .) }}
 {{- $surplus = append $surplus $cell }}
 {{- $delete = concat $delete (list (print "statefulset/" $cell) (print "poddisruptionbudget/" $cell)) }}
-{{- end }}
-{{- if eq $count 1 }}
-{{- $delete = append $delete (print "configmap/" $configMap) }}
 {{- end }}
 {{- /* The images have no shell, so Kustomize turns the file with the ID into a ConfigMap. */}}
 {{- $generator := dict "name" $configMap "files" (list "cluster-id") "options" (dict "disableNameSuffixHash" true) }}
@@ -36,12 +33,11 @@ metadata:
   name: {{ $name }}-cells
 # The rules follow the current value, so that the Job of an earlier value cannot delete a resource that is needed again.
 rules:
+  {{- if $count }}
   - { apiGroups: [apps], resources: [statefulsets], resourceNames: {{ toJson $surplus }}, verbs: [delete] }
   - { apiGroups: [policy], resources: [poddisruptionbudgets], resourceNames: {{ toJson $surplus }}, verbs: [delete] }
-  - apiGroups: [""]
-    resources: [configmaps]
-    resourceNames: [{{ $configMap }}]
-    verbs: [{{ eq $count 1 | ternary "delete" "get, create, patch" }}]
+  {{- end }}
+  - { apiGroups: [""], resources: [configmaps], resourceNames: [{{ $configMap }}], verbs: [get, create, patch] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -66,17 +62,19 @@ spec:
       automountServiceAccountToken: true
       # Each container starts when the previous one has succeeded.
       initContainers:
-        {{- if gt $count 1 }}
         - name: read-id
           args: [cell, id, --output, /tmp/cluster-id]
           {{- $firecloud | nindent 10 }}
+      {{- if not $count }}
+      containers:
+      {{- end }}
         - name: store-id
           args: [apply, --server-side, --kustomize, /tmp]
           {{- $kubectl | nindent 10 }}
           volumeMounts:
             - { name: tmp, mountPath: /tmp }
             - { name: kustomization, mountPath: /tmp/kustomization.yaml, subPath: kustomization.yaml }
-        {{- end }}
+      {{- if $count }}
         - name: apply
           args: {{ toJson $apply }}
           {{- $firecloud | nindent 10 }}
@@ -84,9 +82,9 @@ spec:
         - name: delete
           args: {{ toJson $delete }}
           {{- $kubectl | nindent 10 }}
+      {{- end }}
       volumes:
         {{- toYaml $pod.spec.volumes | nindent 8 }}
         - name: kustomization
           downwardAPI:
             items: [{ path: kustomization.yaml, fieldRef: { fieldPath: "metadata.annotations['firecloud-kustomization']" } }]
-{{- end }}

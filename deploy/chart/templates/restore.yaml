@@ -14,12 +14,14 @@ spec:
   backoffLimit: 0
   template:
     {{- if include "firecloud.resticSecret" . }}
-    {{- $download := list "restore" .Values.restore.file "--target" "/tmp/download" }}
+    {{- /* The lock of a killed prune must not block a restore, which verifies the file anyway. */}}
+    {{- $download := list "restore" .Values.restore.file "--host" "firecloud" "--no-lock" "--target" "/tmp/download" }}
     {{- $args := concat (list "restore" "/tmp/download/firecloud.backup") $options }}
     {{- $steps := list (dict "name" "download" "restic" true "args" $download) (dict "name" "firecloud" "args" $args) }}
     {{- include "firecloud.resticPod" (dict "root" . "steps" $steps "secretKey" "members") | nindent 4 }}
     {{- else }}
-    {{- $args := concat (list "restore" (print "/backups/" .Values.restore.file)) $options }}
+    {{- $path := eq .Values.restore.file "latest" | ternary "/backups" (print "/backups/" .Values.restore.file) }}
+    {{- $args := concat (list "restore" $path) $options }}
     {{- include "firecloud.commandPod" (dict "root" . "args" $args "backups" true) | nindent 4 }}
     {{- end }}
 {{- end }}

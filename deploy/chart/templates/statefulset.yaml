@@ -1,3 +1,44 @@
+{{- /* The values that `--reuse-values` keeps may lack this one. */}}
+{{- $isManual := eq (.Values.updates | default "automatic") "manual" }}
+{{- $policy := print "firecloud-updates." .Release.Namespace "." (include "firecloud.fullname" .) }}
+{{- /* An API server can stop watching StatefulSets for good when the last binding with such a parameter is deleted. */}}
+{{- $keep := include "firecloud.keep" . }}
+{{- if not $isManual }}
+# With parallel pod management, the StatefulSet controller replaces a pod even while one with a lower index is down, and before
+# Kubernetes 1.34 also ignores minReadySeconds. This policy refuses those deletions, which the controller then repeats.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $policy }}
+  annotations: {{ $keep }}
+spec:
+  failurePolicy: Fail
+  paramKind: { apiVersion: apps/v1, kind: StatefulSet }
+  matchConstraints:
+    resourceRules: [{ apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE] }]
+    namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: {{ quote .Release.Namespace }} } }
+    objectSelector: { matchLabels: {{ include "firecloud.labels" . | fromYaml | toJson }} }
+  variables:
+    - name: isOwned
+      expression: >-
+        oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.uid == params.metadata.uid)
+        && !has(params.metadata.deletionTimestamp)
+    - name: isServing
+      expression: >-
+        !has(oldObject.metadata.deletionTimestamp)
+        && oldObject.status.?conditions.orValue([]).exists(each, each.type == 'Ready' && each.status == 'True')
+    - name: isObserved
+      expression: params.status.?observedGeneration.orValue(0) == params.metadata.generation
+    - name: isUpdated
+      expression: oldObject.metadata.labels['controller-revision-hash'] == params.status.?updateRevision.orValue('')
+    - name: areAllAvailable
+      expression: params.status.?availableReplicas.orValue(0) >= params.spec.replicas
+  validations:
+    - expression: >-
+        !variables.isOwned || !variables.isServing
+        || variables.isObserved && (variables.isUpdated || variables.areAllAvailable)
+      message: The update replaces a ready member only after all members of its cell have been ready for 30 s.
+{{- end }}
 {{- range $cell := until (int (.Values.cells | default 1)) }}
 {{- with $ }}
 {{- $name := include "firecloud.cell" (list . $cell) }}
@@ -7,12 +48,22 @@
 {{- if $cell }}
 {{- $_ := set $labels "firecloud-cell" $name }}
 {{- /* Only the Job in cells.yaml may delete a cell, because only the cluster knows when the cell holds no shards. */}}
-{{- $_ := set $annotations "helm.sh/resource-policy" "keep" }}
-{{- $_ := set $annotations "argocd.argoproj.io/sync-options" "Prune=false" }}
-{{- $_ := set $annotations "kustomize.toolkit.fluxcd.io/prune" "disabled" }}
+{{- $annotations = fromJson $keep }}
 {{- else }}
 {{- /* The pods of cell 0 have no label of their own, because the selector of an existing StatefulSet is immutable. */}}
 {{- $_ := set $peers "matchExpressions" (list (dict "key" "firecloud-cell" "operator" "DoesNotExist")) }}
+{{- end }}
+{{- if not $isManual }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: firecloud-updates.{{ .Release.Namespace }}.{{ $name }}
+  annotations: {{ $keep }}
+spec:
+  policyName: {{ $policy }}
+  validationActions: [Deny]
+  paramRef: { name: {{ $name }}, namespace: {{ quote .Release.Namespace }}, parameterNotFoundAction: Allow }
 {{- end }}
 ---
 apiVersion: apps/v1
@@ -26,6 +77,9 @@ spec:
   replicas: 4
   # No pod becomes ready until all members have bootstrapped the cluster.
   podManagementPolicy: Parallel
+  {{- if $isManual }}
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  {{- end }}
   # A member accepts a new pod only when its DNS cache has the new address, which takes up to 30 s with the defaults of CoreDNS.
   minReadySeconds: 30
   selector: { matchLabels: {{ toJson $labels }} }
