@@ -329,17 +329,18 @@ groups:
         annotations:
           summary: "The nodes have different users."
           description: "Run 'firecloud doctor', and copy the same user entries to every node."
+      # A rate needs two samples, and Prometheus scrapes once a minute by default. The `for` outlasts the window by four minutes.
       - alert: FirecloudRequestsRefused
         expr: >
           sum by (job, firecloud_cluster, error_type) (
-            rate(firecloud_operation_duration_seconds_count{error_type="Busy"}[1m])
-            or (rate(firecloud_operation_duration_seconds_count{error_type="DiskFull"}[1m])
+            rate(firecloud_operation_duration_seconds_count{error_type="Busy"}[3m])
+            or (rate(firecloud_operation_duration_seconds_count{error_type="DiskFull"}[3m])
               unless on (job, firecloud_cluster) firecloud:cell_full)
-            or (rate(firecloud_operation_duration_seconds_count{error_type=~"TimedOut|NoQuorum|Unavailable"}[1m])
+            or (rate(firecloud_operation_duration_seconds_count{error_type=~"TimedOut|NoQuorum|Unavailable"}[3m])
               unless on (job, firecloud_cluster, instance) firecloud:node_without_quorum))
           / on (job, firecloud_cluster) group_left
-          sum by (job, firecloud_cluster) (rate(firecloud_operation_duration_seconds_count[1m])) > 0.001
-        for: 5m
+          sum by (job, firecloud_cluster) (rate(firecloud_operation_duration_seconds_count[3m])) > 0.001
+        for: 7m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests are refused with {{ $labels.error_type }}."

@@ -78,6 +78,7 @@ public sealed class IncidentAlertTests : IDisposable
         if (otherAlert is not null)
             expected.Add(FormatLabels("b", otherAlert));
         var samples = JsonSerializer.Serialize(expected.Select(labels => new { labels, value = 1 }));
+        var input = JsonSerializer.Serialize(series.Select(s => new { series = s.Series, values = s.Values }));
         await File.WriteAllTextAsync(
             _file,
             $$"""
@@ -85,7 +86,10 @@ public sealed class IncidentAlertTests : IDisposable
             evaluation_interval: 15s
             tests:
               - interval: 15s
-                input_series: {{JsonSerializer.Serialize(series.Select(s => new { series = s.Series, values = s.Values }))}}
+                input_series: {{input}}
+                promql_expr_test: [{ expr: {{JsonSerializer.Serialize(Fired)}}, eval_time: 20m, exp_samples: {{samples}} }]
+              - interval: 1m
+                input_series: {{input}}
                 promql_expr_test: [{ expr: {{JsonSerializer.Serialize(Fired)}}, eval_time: 20m, exp_samples: {{samples}} }]
             """
         );
