@@ -39,7 +39,7 @@ internal sealed class StorageSettings
             ),
         };
         var directory = reader
-            .ReadString("storage.data-dir")
+            .ReadPath("storage.data-dir")
             .Replace("{node}", isSpare ? "{address}" : self.ToString(CultureInfo.InvariantCulture), StringComparison.Ordinal)
             .Replace("{address}", configuration.Members[self].ToFileName(), StringComparison.Ordinal);
         if (string.IsNullOrWhiteSpace(directory))
@@ -48,6 +48,8 @@ internal sealed class StorageSettings
                 "\"\"",
                 "must not be empty. Specify a directory, for example /var/lib/firecloud/node-{node}."
             );
+        if (directory.AsSpan().ContainsAny('{', '}'))
+            throw reader.InvalidSetting("storage.data-dir", directory, "has an unknown placeholder. Use {node} or {address}.");
         var defaultLimitBytes = Math.Max(16 * MiB, AvailableMemory.Bytes / 2 - HeapReserveBytes);
         MemoryLimitBytes = reader.ReadMemoryLimit("storage.memory-limit", defaultLimitBytes, divisor: 2);
         if (!IsOnDisk && MemoryLimitBytes >= AvailableMemory.Bytes)
@@ -149,7 +151,11 @@ internal sealed class StorageSettings
         {
             var name = entry[..^suffix.Length];
             if (name.Length > 1 && name.IndexOf('*', StringComparison.Ordinal) == name.Length - 1)
-                prefixes.Add(Encoding.UTF8.GetBytes(name[..^1]));
+                prefixes.Add(
+                    TypedText.FindPrefixMistake(name[..^1]) is { } mistake
+                        ? throw reader.InvalidSetting("storage.caches", $"\"{entry}\"", mistake)
+                        : Encoding.UTF8.GetBytes(name[..^1])
+                );
             else if (int.TryParse(name, CultureInfo.InvariantCulture, out var database) && DatabaseKeys.Exists(database))
                 databases.Add(database);
             else

@@ -63,7 +63,10 @@ internal sealed record UserSettings(
         }
     }
 
-    private static UserSettings Parse(string text, Func<string, ConfigurationException> invalid)
+    /// <summary>Parses one entry of the <c>users</c> list.</summary>
+    /// <param name="text">The entry.</param>
+    /// <param name="invalid">A function that creates the exception for the reason why the entry is invalid.</param>
+    public static UserSettings Parse(string text, Func<string, ConfigurationException> invalid)
     {
         const string HashRemedy = "Run 'firecloud new-password FILE' to create a password and its hash.";
         if (text.Split(' ', StringSplitOptions.RemoveEmptyEntries) is not [var name, var hashes, var rights, .. var prefixes])
@@ -96,6 +99,10 @@ internal sealed record UserSettings(
         var isBackupUser = levelName == "backup";
         if (isBackupUser && prefixes.Length > 0)
             throw invalid("a user with backup rights reads all keys, so it cannot have prefixes. Remove them.");
+        if (prefixes.Any(prefix => prefix is "#" or "//"))
+            throw invalid("the entry contains a comment, whose words would be key prefixes. Remove it.");
+        if (prefixes.Select(TypedText.FindPrefixMistake).FirstOrDefault(mistake => mistake is not null) is { } prefixMistake)
+            throw invalid($"{prefixMistake} Separate prefixes with spaces, as in \"app HASH write shop: cart:\".");
         return new UserSettings(name, passwords, level, prefixes)
         {
             MayRunScripts = !options.Contains("no-scripts"),

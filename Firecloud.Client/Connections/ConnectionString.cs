@@ -1,5 +1,5 @@
-using System.Globalization;
 using Firecloud.Transport.Addresses;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Client.Connections;
 
@@ -22,14 +22,20 @@ internal static class ConnectionString
                 ("SECRET", { Length: > 0 } secret) => options with { Secret = secret },
                 ("NODESYSTEMNAME", { Length: > 0 } name) => options with { NodeSystemName = name },
                 ("ALLOWINSECURE", var text) when bool.TryParse(text, out var flag) => options with { AllowInsecure = flag },
-                ("OPERATIONTIMEOUT", { } text) when ParseDuration(text) is { } time => options with { OperationTimeout = time },
-                ("CONNECTTIMEOUT", { } text) when ParseDuration(text) is { } time => options with { ConnectTimeout = time },
-                ("QUORUMGRACE", { } text) when ParseDuration(text) is { } time => options with { QuorumGrace = time },
+                ("OPERATIONTIMEOUT", { } text) when Quantities.ParseDuration(text) is { } time => options with
+                {
+                    OperationTimeout = time,
+                },
+                ("CONNECTTIMEOUT", { } text) when Quantities.ParseDuration(text) is { } time => options with
+                {
+                    ConnectTimeout = time,
+                },
+                ("QUORUMGRACE", { } text) when Quantities.ParseDuration(text) is { } time => options with { QuorumGrace = time },
                 // The message does not quote the item, because it may be a part of a secret.
                 _ => throw new ArgumentException(
                     $"Item {i + 1} of the connection string is not a valid setting. List the node addresses first, followed by "
                         + "any of secret=TEXT, allowInsecure=true, operationTimeout=500ms, connectTimeout=5s, quorumGrace=1s and "
-                        + "nodeSystemName=NAME, all separated by commas. A duration needs the unit ms or s.",
+                        + "nodeSystemName=NAME, all separated by commas. A duration needs the unit ms, s or min.",
                     nameof(connectionString)
                 ),
             };
@@ -45,17 +51,4 @@ internal static class ConnectionString
             item.StartsWith("secret", StringComparison.OrdinalIgnoreCase)
             && HostPort.ParseOrGetError(item, out _, out _) is not null
         );
-
-    private static TimeSpan? ParseDuration(string text)
-    {
-        var number = text.TrimEnd('m', 's');
-        return !int.TryParse(number, NumberStyles.None, CultureInfo.InvariantCulture, out var count)
-            ? null
-            : text[number.Length..] switch
-            {
-                "ms" => TimeSpan.FromMilliseconds(count),
-                "s" => TimeSpan.FromSeconds(count),
-                _ => null,
-            };
-    }
 }

@@ -1,4 +1,4 @@
-using System.Globalization;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Options;
 
@@ -18,18 +18,8 @@ internal readonly record struct Duration(TimeSpan Value)
     /// <summary>Parses a number with an optional unit. Returns null if the text is malformed or the value overflows.</summary>
     /// <param name="text">The text to parse.</param>
     /// <param name="defaultUnit">The unit of a number that has none.</param>
-    public static Duration? Parse(string text, string defaultUnit)
-    {
-        var digits = text.TrimEnd('d', 'h', 'm', 's');
-        var unitName = digits.Length == text.Length ? defaultUnit : text[digits.Length..];
-        var unitMs = Array.Find(Units, unit => unit.Name == unitName).Milliseconds;
-        const NumberStyles Style = NumberStyles.AllowLeadingSign | NumberStyles.AllowDecimalPoint;
-        if (unitMs == 0 || !decimal.TryParse(digits, Style, CultureInfo.InvariantCulture, out var number))
-            return null;
-        if (Math.Abs(number) > long.MaxValue / TimeSpan.TicksPerMillisecond / unitMs)
-            return null;
-        return new Duration(TimeSpan.FromMilliseconds((long)(number * unitMs)));
-    }
+    public static Duration? Parse(string text, string defaultUnit) =>
+        Quantities.ParseDuration(text, defaultUnit) is { } value ? new Duration(value) : null;
 
     /// <summary>Formats the duration in the largest unit that needs no fraction. The help prints defaults this way.</summary>
     public override string ToString()

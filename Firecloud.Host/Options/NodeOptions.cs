@@ -69,7 +69,7 @@ internal static class NodeOptions
         parseResult.GetValue(ConfigFile) is { } file
         && (File.ResolveLinkTarget(Path.GetFullPath(file), returnFinalTarget: true) ?? new FileInfo(file))
             is FileInfo { Exists: true, Length: > 0 }
-            ? opened => NodeLog.AddTo(SettingsLayer.Merge(Read(parseResult, file, [], opened)))
+            ? opened => Reload(parseResult, file, opened)
             : null;
 
     /// <summary>Reads the settings from the command line, the environment and a file, highest precedence first.</summary>
@@ -100,7 +100,7 @@ internal static class NodeOptions
                 ? [new SettingsLayer("command-line arguments", LegacyArguments.Read(legacyArguments))]
                 : (SettingsLayer[])[],
             .. variables,
-            .. file is not null ? [new SettingsLayer(file, ConfigFiles.Read(file, opened))] : (SettingsLayer[])[],
+            .. file is not null ? [ConfigFiles.ReadLayer(file, opened)] : (SettingsLayer[])[],
         ];
         if (parseResult.GetValue(Development))
             layers.Add(DevelopmentSettings.Layer);
@@ -115,4 +115,11 @@ internal static class NodeOptions
                 .Cast<DictionaryEntry>()
                 .Select(v => KeyValuePair.Create($"{v.Key}", $"{v.Value}"))
         );
+
+    private static Config Reload(ParseResult parseResult, string file, ISet<string> opened)
+    {
+        var layers = Read(parseResult, file, [], opened);
+        SettingsLayer.Validate(layers, config => NodeSettings.From(config));
+        return NodeLog.AddTo(SettingsLayer.Merge(layers));
+    }
 }

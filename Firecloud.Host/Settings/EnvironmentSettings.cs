@@ -88,14 +88,23 @@ internal static partial class EnvironmentSettings
             );
         }
         if (!isList && !isNumbered)
-            return Hocon.Quote(value);
-        if (value.TrimStart() is ['[' or '{', ..])
-        {
-            HoconValidator.Check(path, value);
-            return value;
-        }
-        return Hocon.List(items);
+            return Hocon.Quote(RejectQuotes(path, value.Trim()));
+        if (value.TrimStart() is ['[' or '{', ..] && !StartsWithIPv6Address().IsMatch(value))
+            return HoconValidator.Check(path, $"{path} = {value}").Text[$"{path} = ".Length..];
+        return Hocon.List(items.Select(item => RejectQuotes(path, item)));
     }
+
+    // The quotes are not removed, because a node that has used a quoted data directory would then start without its data.
+    private static string RejectQuotes(string path, string value) =>
+        TypedText.HasOuterQuote(value)
+            ? throw new ConfigurationException(
+                $"{path} = {(path.StartsWith(Secrets.Section, StringComparison.Ordinal) ? "***" : value)}: must be written without quotes, which would become part of the value. "
+                    + "Unlike a shell, docker run --env-file keeps them."
+            )
+            : value;
+
+    [GeneratedRegex(@"^\s*\[[0-9A-Fa-f:]+\]:")]
+    private static partial Regex StartsWithIPv6Address();
 
     [GeneratedRegex("__[0-9]+$")]
     private static partial Regex IndexSuffixPattern();

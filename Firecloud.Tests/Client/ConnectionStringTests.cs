@@ -11,7 +11,7 @@ public sealed class ConnectionStringTests
     {
         var (nodes, options) = ConnectionString.Parse(
             "db1:8808, db2:8809 ,SECRET = YWJj==,allowInsecure=true,nodesystemname=app,operationTimeout=250ms,"
-                + "connectTimeout=2s,quorumGrace=0s,",
+                + "connectTimeout=2 sec,quorumGrace=0s,",
             null
         );
         Assert.Equal(["db1:8808", "db2:8809"], nodes);
@@ -47,8 +47,8 @@ public sealed class ConnectionStringTests
     [InlineData("db:1,allowInsecure=hunter2", "Item 2")]
     [InlineData("db:1,operationTimeout=2s;secret=hunter2", "Item 2")]
     [InlineData("db:1,secret=hunter2,operationTimeout=500", "Item 3")]
-    [InlineData("db:1,secret=hunter2,operationTimeout=5m", "Item 3")]
-    [InlineData("db:1,secret=hunter2,operationTimeout=-1s", "Item 3")]
+    [InlineData("db:1,secret=hunter2,operationTimeout=5x", "Item 3")]
+    [InlineData("db:1,secret=hunter2,operationTimeout=-1s", "between 10 ms and 10 minutes")]
     [InlineData("db:1,secret=hunter2,operationTimeout=0s", "between 10 ms and 10 minutes")]
     [InlineData("db:1,secret=hunter2,connectTimeout=2147483647s", "between 10 ms and 10 minutes")]
     [InlineData("db:1,secret:hunter2", "Item 2")]

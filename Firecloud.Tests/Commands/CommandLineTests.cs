@@ -92,7 +92,8 @@ public sealed class CommandLineTests
     [InlineData("Specify 1ms to 1000000000s", "put", "k", "v", "--ttl", "NaN")]
     [InlineData("Specify 1ms to 1000000000s", "put", "k", "v", "--ttl", "99999999999999999")]
     [InlineData("cannot be combined", "cas", "k", "--absent", "--delete", "--ttl", "1")]
-    [InlineData("the unit ms, s, m, h or d, such as --ttl 30s", "put", "k", "v", "--ttl", "30sec")]
+    [InlineData("the unit ms, s, min, h or d, such as --ttl 30s", "put", "k", "v", "--ttl", "3weeks")]
+    [InlineData("Specify 30s or 30ms", "get", "k", "--timeout=30")]
     [InlineData("'z' is not valid for --keep. Specify a whole number", "backup", "/backups", "--keep", "z")]
     [InlineData("'1m30s' is not valid for --timeout. Specify 10ms to 10m", "get", "k", "--timeout=1m30s")]
     [InlineData("'5sm' is not valid for --timeout", "get", "k", "--timeout=5sm")]
@@ -188,6 +189,7 @@ public sealed class CommandLineTests
     [InlineData("lock k --wait 0 -- true", "--wait", 0)]
     [InlineData("lock k --lease 3 -- true", "--lease", 3000)]
     [InlineData("lock k --grace 1.5s -- true", "--grace", 1500)]
+    [InlineData("put k v --ttl 10min", "--ttl", 600_000)]
     [InlineData("load --seconds 2m", "--seconds", 120_000)]
     [InlineData("member abort --wait 1h", "--wait", 3_600_000)]
     public void Parse_accepts_a_duration_with_or_without_a_unit(string text, string option, int milliseconds) =>

@@ -20,11 +20,16 @@ public sealed class PrefixWildcardsTests
     [InlineData("locks old:*", true)]
     [InlineData("export file --prefix old:*", true)]
     [InlineData("restore file --prefix old:*", true)]
+    [InlineData("scan user:*:name", true)]
+    [InlineData("scan ^old:", true)]
+    [InlineData("export file --prefix a:,b:", true)]
+    [InlineData("usage old:[0-9]*", true)]
+    [InlineData("scan {hangfire}:", false)]
     [InlineData("scan", false)]
     [InlineData("scan old:", false)]
     [InlineData("usage old:*", false)]
     [InlineData("get old:*", false)]
-    public void GetWarning_reports_a_prefix_that_ends_with_a_literal_asterisk(string line, bool warns) =>
+    public void GetWarning_reports_a_prefix_that_looks_like_a_pattern_or_a_list(string line, bool warns) =>
         Assert.Equal(warns, PrefixWildcards.GetWarning(Parse(line)) is not null);
 
     [Fact]
@@ -39,6 +44,7 @@ public sealed class PrefixWildcardsTests
         Assert.Equal(ExitCodes.Success, await Parse(line).InvokeAsync());
         Assert.Equal(ExitCodes.BadInput, await Parse(line).InvokeAsync());
         Assert.Equal(ExitCodes.BadInput, await Parse($"{line} --dry-run").InvokeAsync());
+        Assert.Equal(ExitCodes.BadInput, await Parse(line.Replace("old:*", "old:,new:", StringComparison.Ordinal)).InvokeAsync());
 
         Assert.Equal([null, "kept"], (await client.GetManyAsync(["old:*1", "old:1"])).Select(entry => entry?.Text));
     }

@@ -39,11 +39,29 @@ internal static class ConfigurationDocument
 
             Write the path of a setting in upper case, and replace each dot with two underscores and each hyphen with one:
             `FIRECLOUD__STORAGE__BLOCK_CACHE=1GiB`. Separate the items of a list with commas, and write `[]` for an empty list.
+            A value must not be enclosed in quotes that reach the node, as those in a file for `docker run --env-file` do.
+
+            ### File syntax
+
+            Save a file as UTF-8, or as UTF-16 with a byte order mark. Write a value that contains `:`, `*` or `#` in straight double
+            quotes, and start a comment with `#` or `//`. `include "FILE"` and `${path}` work, but `+=`, a setting that refers to
+            itself, and the substitution of environment variables do not.
+
+            ### Sizes and durations
+
+            A size or a duration is one number and a unit, in any case and with an optional space: `1gb`, `1.5 GiB`, `10min`. The
+            command line and connection strings follow the same rule.
+
+            | Kind | Units | Without a unit |
+            | --- | --- | --- |
+            | Size | `B`. `kB`, `MB`, `GB` and `TB` are powers of 1000. `KiB`, `MiB`, `GiB` and `TiB`, or `K`, `M`, `G` and `T`, are powers of 1024. | Bytes |
+            | Duration | `ms`, `s` or `sec`, `m` or `min`, `h`, `d`, and the full words | An error, except for `0` |
 
             ### Validation
 
             A node does not start if a setting is unknown, has the wrong type or is out of range. It also refuses an empty
             variable for a list or a TLS setting, and a security variable with the wrong case or with single underscores.
+            The error names the file and the line, or the variable. A data directory with quotes, `~` or `$VARIABLE` is an error too.
             Nodes that differ in `members`, `votes` or `shards` do not join each other.
 
             ## Supported settings

@@ -22,6 +22,7 @@ public sealed class EnvironmentSettingsTests
         ["FIRECLOUD__ADVANCED__STORAGE__WRITE_BUFFER"] = "8 MiB",
         ["FIRECLOUD__SECURITY__PROTECTED_MODE"] = "off",
         ["FIRECLOUD__SECURITY__USERS"] = "[]",
+        ["FIRECLOUD__SECURITY__SECRETS"] = LiteralSecret,
         ["AKKA__LOGLEVEL"] = "DEBUG",
     };
 
@@ -44,7 +45,9 @@ public sealed class EnvironmentSettingsTests
         var variables = Enumerable.Range(0, 11).ToDictionary(i => $"AKKA__EXTENSIONS__{i}", i => $"r{i}");
         variables.Add("FIRECLOUD__STORAGE__DATA_DIR", "{address}");
         variables.Add("FIRECLOUD__HTTP__LISTEN", "[::]:9808");
+        variables.Add("FIRECLOUD__MEMBERS", "[fd00::1]:8808, [fd00::2]:8808\r");
         var config = SettingsLayer.Merge(EnvironmentSettings.Read(variables));
+        Assert.Equal(["[fd00::1]:8808", "[fd00::2]:8808"], config.GetStringList("firecloud.members"));
         Assert.Equal(Enumerable.Range(0, 11).Select(i => $"r{i}"), config.GetStringList("akka.extensions"));
         Assert.Equal("{address}", config.GetString("firecloud.storage.data-dir"));
         Assert.Equal("[::]:9808", config.GetString("firecloud.http.listen"));
@@ -54,6 +57,9 @@ public sealed class EnvironmentSettingsTests
     [InlineData("FIRECLOUD__ADVANCED__STORAGE__WRITE_BUFER", "1", "Did you mean firecloud.advanced.storage.write-buffer?")]
     [InlineData("AKKA__LOGLEVL", "INFO", "Did you mean akka.loglevel?")]
     [InlineData("FIRECLOUD__MEMBERS", "[\"a:1\"", "Add the missing ']'")]
+    [InlineData("FIRECLOUD__STORAGE__DATA_DIR", "\"/data\"", "without quotes")]
+    [InlineData("FIRECLOUD__STORAGE__DATA_DIR", "'/data' ", "without quotes")]
+    [InlineData("FIRECLOUD__STORAGE__CACHES", "\"a:*\",\"b:*\"", "without quotes")]
     [InlineData("FIRECLOUD__MEMBER", "a:1", "Did you mean firecloud.members?")]
     public void EnvironmentSettings_rejects_an_unknown_or_malformed_variable_and_reports_its_name(
         string name,
@@ -78,7 +84,9 @@ public sealed class EnvironmentSettingsTests
             firecloud.security.client-secrets = [{ name = "billing", secret = "{{LiteralSecret}}" }]
             """
         );
-        var lines = ConfigCommand.FormatSettings([.. EnvironmentSettings.Read(Variables), new("a.conf", file)]).ToList();
+        var lines = ConfigCommand
+            .FormatSettings([.. EnvironmentSettings.Read(Variables.Where(v => v.Value != LiteralSecret)), new("a.conf", file)])
+            .ToList();
         Assert.DoesNotContain(lines, l => l.Contains(LiteralSecret, StringComparison.Ordinal));
         AssertPrinted("firecloud.node = 1", "FIRECLOUD__NODE");
         AssertPrinted("firecloud.members = [\"a:1\", \"b:2\", \"c:3\"]", "FIRECLOUD__MEMBERS");
@@ -88,6 +96,7 @@ public sealed class EnvironmentSettingsTests
         AssertPrinted("akka.actor.serialization-bindings.\"My.Type, My\" = json", "a.conf");
         // The output must be a valid configuration, except for the lines that contain redacted secrets.
         var text = string.Join('\n', lines.Where(l => !l.Contains("***", StringComparison.Ordinal)));
+        text += $"\nfirecloud.security.secrets = [\"{LiteralSecret}\"]";
         Assert.Equal("b:2", $"{NodeSettings.From(ConfigurationFactory.ParseString(text)).Address}");
 
         void AssertPrinted(string setting, string source) =>

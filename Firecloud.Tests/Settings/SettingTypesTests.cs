@@ -80,7 +80,7 @@ public sealed partial class SettingTypesTests : IDisposable
     [Theory]
     [InlineData("akka.remote.untrusted-mode = [on]", "akka.remote.untrusted-mode = [on]")]
     [InlineData("akka.remote.trusted-selection-paths = all", "akka.remote.trusted-selection-paths = all")]
-    [InlineData("firecloud.security.users += \"a b read\"", "is not a Firecloud setting")]
+    [InlineData("firecloud.security.users += \"a b read\"", "line 1: += is not supported")]
     [InlineData("firecloud.security { users = }", "firecloud.security.users = ")]
     [InlineData("mine = text\nfirecloud.security.users = ${mine}", "expected a list")]
     [InlineData("base { users = [] }\nfirecloud.security = ${base} { audit = writes }", "${base} cannot be merged")]
@@ -128,6 +128,8 @@ public sealed partial class SettingTypesTests : IDisposable
         var hash = PasswordHash.Create("password"u8.ToArray(), 1000);
         var text = $"firecloud.security.users = [\"app {hash} write app:\" \"b {hash} read\"]";
         var error = Assert.Throws<ConfigurationException>(() => Start(ReadFile(text)));
+        Assert.Contains("Separate items with commas", error.Message, StringComparison.Ordinal);
+        error = Assert.Throws<ConfigurationException>(() => Start(ConfigurationFactory.ParseString(text)));
         Assert.Contains("Separate users with commas", error.Message, StringComparison.Ordinal);
     }
 
@@ -135,7 +137,7 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("base { audit = writes }\nfirecloud.security = ${base} \n")]
     [InlineData("level = writes\nfirecloud.security.audit = ${level}")]
     [InlineData("// JSON\n{ \"firecloud\": { \"security\": { \"audit\": \"writes\" } } } # end\n\n")]
-    [InlineData("firecloud.security = { users = [] } { audit = writes }\nfirecloud.storage {}")]
+    [InlineData("firecloud.security = { secrets = [] } { audit = writes }\nfirecloud.storage {}")]
     public void Settings_file_may_use_HOCON_substitutions_JSON_syntax_and_object_concatenation(string text) =>
         Assert.Equal(AuditKind.Writes, NodeSettings.From(Start(ReadFile(text))).Security.Audit);
 

@@ -61,8 +61,22 @@ internal sealed class ConfigReader(Config config, string path)
             ? throw InvalidSetting(key, "***", "the value looks like the content of a file. Specify the path of a PEM file.")
             : file;
 
+    /// <summary>Reads the path of a file or directory that need not exist, so that a mistyped path would go unnoticed.</summary>
+    public string ReadPath(string key)
+    {
+        var text = ReadString(key);
+        return TypedText.FindPathMistake(text) is { } mistake ? throw InvalidSetting(key, text, mistake) : text;
+    }
+
     public int ReadMilliseconds(string key, long min, long max) =>
-        (int)ReadInRange(key, () => (long)config.GetTimeSpan(key, null, allowInfinite: false).TotalMilliseconds, min, max, " ms");
+        (int)ReadInRange(
+            key,
+            () => (long?)Quantities.ParseDuration(config.GetString(key))?.TotalMilliseconds,
+            min,
+            max,
+            " ms",
+            $", {Quantities.DurationHint}"
+        );
 
     /// <summary>Reads a duration of whole milliseconds, and returns it in microseconds.</summary>
     public long ReadMicroseconds(string key, long minMs, int maxMs) => 1000L * ReadMilliseconds(key, minMs, maxMs);
@@ -78,7 +92,7 @@ internal sealed class ConfigReader(Config config, string path)
 
     /// <summary>Reads a size in bytes that may exceed 2 GiB.</summary>
     public long ReadLongBytes(string key, long min, long max) =>
-        ReadInRange(key, () => config.GetByteSize(key) ?? throw new FormatException("no size"), min, max, " B");
+        ReadInRange(key, () => Quantities.ParseBytes(config.GetString(key)), min, max, " B", $", {Quantities.SizeHint}");
 
     /// <summary>
     /// Reads a memory limit in bytes. The value must be at least 1 MiB, or 0 to use a fraction of the memory that is available to
@@ -119,9 +133,9 @@ internal sealed class ConfigReader(Config config, string path)
     public ConfigurationException InvalidSetting(string key, string value, string remedy) =>
         new($"{GetFullName(key)} = {value}: {remedy}");
 
-    private long ReadInRange(string key, Func<long> read, long min, long max, string unit)
+    private long ReadInRange(string key, Func<long?> read, long min, long max, string unit, string hint = "")
     {
-        var value = Read(key, read, $"a number from {min}{unit} to {max}{unit}");
+        var value = Read(key, read, $"a number from {min}{unit} to {max}{unit}{hint}")!.Value;
         if (value >= min && value <= max)
             return value;
         throw InvalidSetting(

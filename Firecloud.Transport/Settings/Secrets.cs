@@ -244,8 +244,14 @@ internal static partial class Secrets
         return [.. secrets.Select((secret, i) => Validate($"{name}, {path} line {i + 1}", secret))];
     }
 
-    private static string Validate(string name, string secret) =>
-        FindWeakness(secret) is not { } weakness
-            ? secret
-            : throw new ConfigurationException($"{name} has {secret.Length} characters and {weakness}. {WeakSecretRemedy}");
+    private static string Validate(string name, string secret)
+    {
+        if (FindWeakness(secret) is not { } weakness)
+            return secret;
+        if (secret.AsSpan().ContainsAny('\0', '\uFFFD'))
+            throw new ConfigurationException($"{name} is not valid UTF-8. Save the file as UTF-8.");
+        var hasOtherText = TypedText.HasOuterQuote(secret) || secret.AsSpan().ContainsAny(" \t#;,");
+        var hint = hasOtherText ? " Write a secret without quotes, spaces or comments." : "";
+        throw new ConfigurationException($"{name} has {secret.Length} characters and {weakness}. {WeakSecretRemedy}{hint}");
+    }
 }

@@ -33,8 +33,7 @@ public static class FirecloudNodeHosting
     {
         ArgumentNullException.ThrowIfNull(builder);
         ArgumentNullException.ThrowIfNull(settings);
-        HoconValidator.Check(nameof(settings), settings);
-        var config = ConfigurationFactory.ParseString(settings);
+        var config = ConfigurationFactory.ParseString(HoconValidator.Check(nameof(settings), settings).Text);
         HoconValidator.CheckSubstitutions(nameof(settings), config);
         lease?.Apply(builder);
         return builder

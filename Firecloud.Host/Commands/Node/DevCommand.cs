@@ -85,7 +85,7 @@ internal static class DevCommand
     /// <exception cref="ConfigurationException">The file cannot be used.</exception>
     public static Config[] BuildConfigs(LocalCluster cluster, string? directory, string? file)
     {
-        var user = new SettingsLayer(ConfigOption.Name, file is null ? Config.Empty : ConfigFiles.Read(file));
+        var user = file is null ? new SettingsLayer(ConfigOption.Name, Config.Empty) : ConfigFiles.ReadLayer(file);
         if (Array.Find(FixedSettings, user.Values.HasPath) is { } name)
         {
             throw new ConfigurationException(

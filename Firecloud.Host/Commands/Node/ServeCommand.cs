@@ -34,8 +34,14 @@ internal static class ServeCommand
 
     /// <summary>Builds and validates the configuration that a node starts with.</summary>
     /// <exception cref="ConfigurationException">A setting is invalid.</exception>
-    public static Config BuildConfig(IReadOnlyList<SettingsLayer> layers) =>
-        FirecloudNode.SystemConfig(NodeLog.AddTo(SettingsLayer.Merge(layers)).WithFallback(NoShutdownHook));
+    public static Config BuildConfig(IReadOnlyList<SettingsLayer> layers)
+    {
+        var config = Config.Empty;
+        SettingsLayer.Validate(layers, user =>
+            config = FirecloudNode.SystemConfig(NodeLog.AddTo(user).WithFallback(NoShutdownHook))
+        );
+        return config;
+    }
 
     private static Config? TryBuildConfig(IReadOnlyList<SettingsLayer> layers)
     {
