@@ -17,9 +17,18 @@ internal sealed record ClientTrust(X509Certificate2Collection Authorities, Revoc
     private const string ClientAuthOid = "1.3.6.1.5.5.7.3.2";
 
     /// <summary>Parses the certificates of the authorities, which must include a root.</summary>
-    public static X509Certificate2Collection ParseAuthorities(byte[] content)
+    /// <param name="content">The content of the <c>client-ca</c> file.</param>
+    /// <param name="isRevocationFile">Whether <c>client-crl</c> names the same file.</param>
+    public static X509Certificate2Collection ParseAuthorities(byte[] content, bool isRevocationFile)
     {
-        var authorities = TlsFiles.ParseCertificates(content);
+        var file = new PemFile(content);
+        var authorities = file.GetCertificates();
+        if (file.Contains(PemFile.RevocationListLabel) && !isRevocationFile)
+        {
+            throw new CryptographicException(
+                "The file contains a revocation list, which would be ignored. Move the list to the file that tls.client-crl names."
+            );
+        }
         return authorities.Any(authority => authority.Subject == authority.Issuer)
             ? authorities
             : throw new CryptographicException($"The file contains no root certificate. Add {authorities[^1].Issuer}.");

@@ -113,7 +113,7 @@ internal sealed class ServerTls : IDisposable
         {
             if (SecretFile.GetPermissionError(settings.CertificateKey) is { } exposed)
                 throw new ConfigurationException($"firecloud.security.tls.key: {exposed}");
-            var certificate = X509Certificate2.CreateFromPem(chain[0].ExportCertificatePem(), TlsFiles.Decode(key));
+            var certificate = AttachKey(chain, new PemFile(key).GetPrivateKey(), settings.Certificate);
             if (!Platform.UsesLinuxApis)
             {
                 // TLS on Windows cannot use an ephemeral private key. Reimporting the certificate persists the key.
@@ -125,9 +125,40 @@ internal sealed class ServerTls : IDisposable
         });
     }
 
+    private static X509Certificate2 AttachKey(X509Certificate2Collection chain, string key, string certificateFile)
+    {
+        if (TryAttachKey(chain[0], key) is { } certificate)
+            return certificate;
+        using var later = chain.Skip(1).Select(other => TryAttachKey(other, key)).FirstOrDefault(other => other is not null);
+        throw new CryptographicException(
+            later is null
+                ? $"The key does not belong to the certificate {chain[0].Subject} in {certificateFile}. Specify the key with which that certificate was requested."
+                : $"The key belongs to {later.Subject}, which is not the first certificate in {certificateFile}. Put the server certificate first, and specify its key."
+        );
+    }
+
+    private static X509Certificate2? TryAttachKey(X509Certificate2 certificate, string key)
+    {
+        try
+        {
+            return X509Certificate2.CreateFromPem(certificate.ExportCertificatePem(), key);
+        }
+        catch (Exception e) when (e is CryptographicException or ArgumentException)
+        {
+            return null;
+        }
+    }
+
     private static X509Certificate2Collection ParseChain(byte[] content)
     {
-        var chain = TlsFiles.ParseCertificates(content);
+        var chain = new PemFile(content).GetCertificates();
+        var first = chain[0];
+        if (chain.Skip(1).FirstOrDefault(other => other.Issuer == first.Subject && other.Subject != first.Subject) is { } issued)
+        {
+            throw new CryptographicException(
+                $"The chain is in reverse order: {first.Subject} has issued {issued.Subject}. Put the server certificate first."
+            );
+        }
         return chain[0].Extensions.OfType<X509EnhancedKeyUsageExtension>().Any(e => e.EnhancedKeyUsages[ServerAuthOid] is null)
             ? throw new CryptographicException($"The extended key usage of {chain[0].Subject} does not include serverAuth.")
             : chain;
@@ -137,7 +168,9 @@ internal sealed class ServerTls : IDisposable
         settings.ClientCa.Length == 0
             ? null
             : new ClientTrust(
-                TlsFiles.Read("client-ca", settings.ClientCa, ClientTrust.ParseAuthorities),
+                TlsFiles.Read("client-ca", settings.ClientCa, content =>
+                    ClientTrust.ParseAuthorities(content, settings.ClientCa == settings.ClientCrl)
+                ),
                 settings.ClientCrl.Length == 0
                     ? null
                     : TlsFiles.Read("client-crl", settings.ClientCrl, content => new RevocationLists(content))
