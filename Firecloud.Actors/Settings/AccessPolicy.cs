@@ -115,13 +115,13 @@ internal sealed class AccessPolicy
         HasSecret = hasSecret;
         Users = new UserTable([]);
         ReplaceUsers(security);
-        var isSecured = hasSecret || security.Users.Count > 0 || security.ClientCa.Length > 0;
-        var level = security.AnonymousLevel ?? (isSecured ? AccessLevel.None : AccessLevel.Admin);
+        var level = security.AnonymousLevel ?? (hasSecret ? AccessLevel.None : AccessLevel.Admin);
         Anonymous = new Principal("default", level, []) { IsAnonymous = true };
         TextClient = kv739 switch
         {
+            true when security.HasUserList => Anonymous,
             true => Anonymous with { Level = AccessLevel.Write },
-            null when !isSecured && level >= AccessLevel.Read => Anonymous,
+            null when !hasSecret => Anonymous,
             _ => null,
         };
     }

@@ -77,7 +77,9 @@ internal sealed class NodeSettings
         HttpPeerTimeoutMs = reader.ReadMilliseconds("advanced.http.peer-timeout", 2000, 3_600_000);
         var hasUserList = SettingTypes.Find(config, "firecloud.security.users") is not null;
         Security = new SecuritySettings(reader.GetSection("security"), hasUserList);
-        Access = new AccessPolicy(kv739, hasSecret: Secrets.GetEntries(config).Count > 0, Security);
+        var hasSecret = Secrets.GetEntries(config).Count > 0;
+        Security.ThrowIfBypassed(hasSecret, servesKv739: kv739 == true);
+        Access = new AccessPolicy(kv739, hasSecret, Security);
 
         static long UnlimitedIfZero(long ms) => ms == 0 ? long.MaxValue : ms;
     }

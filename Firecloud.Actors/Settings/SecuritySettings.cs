@@ -104,6 +104,40 @@ internal sealed class SecuritySettings
     /// </summary>
     public bool SubjectIsUser { get; }
 
+    /// <summary>Throws if the UDP port would admit, without a credential, the clients that these settings restrict.</summary>
+    /// <param name="hasSecret">Whether the node has a member secret.</param>
+    /// <param name="servesKv739">Whether the kv739 protocol is enabled explicitly.</param>
+    /// <exception cref="ConfigurationException">A restriction would have no effect on the UDP port.</exception>
+    public void ThrowIfBypassed(bool hasSecret, bool servesKv739)
+    {
+        var restriction =
+            HasUserList ? "users"
+            : ClientCa.Length > 0 ? "tls.client-ca"
+            : AnonymousLevel < AccessLevel.Write ? "anonymous-access"
+            : null;
+        if (restriction is not null && !hasSecret)
+        {
+            throw new ConfigurationException(
+                $"{Secrets.Section}.{restriction} requires a member secret, because the UDP port would give full access without a credential. "
+                    + "Create one with (umask 077; firecloud new-secret > FILE), and set "
+                    + $"{Secrets.Section}.secrets = [\"file:FILE\"] on all nodes."
+            );
+        }
+        if (servesKv739 && ClientCa.Length > 0)
+        {
+            throw new ConfigurationException(
+                $"firecloud.kv739 = on: the protocol cannot present the certificate that {Secrets.Section}.tls.client-ca requires. Turn it off."
+            );
+        }
+        if (servesKv739 && HasUserList && AnonymousLevel < AccessLevel.Read)
+        {
+            throw new ConfigurationException(
+                $"firecloud.kv739 = on: the protocol has no login, but {Secrets.Section}.users requires one. Turn it off, or set "
+                    + $"{Secrets.Section}.anonymous-access to read or write."
+            );
+        }
+    }
+
     /// <summary>Throws if a <c>security</c> section is outside <c>firecloud</c>, where it would be silently ignored.</summary>
     /// <param name="user">The user's configuration, without the defaults.</param>
     /// <exception cref="ConfigurationException">A security setting would be ignored.</exception>

@@ -46,7 +46,10 @@ internal sealed class MoveFromRedisSample(string program) : IDisposable
         await using var cluster = await InProcessCluster.StartAsync([1], settings);
         await using var servers = await FirecloudServers.StartAsync(cluster.System(0), cluster.Node(0));
         var node = cluster.GetEndpoint(0);
-        var imported = await Command.RunAsync(Command.Host("import", $"redis://127.0.0.1:{redis.Port}", "--node", node));
+        var secretFile = _pki.Write("secret", TestSecrets.Members);
+        var imported = await Command.RunAsync(
+            Command.Host("import", $"redis://127.0.0.1:{redis.Port}", "--node", node, "--secret-file", secretFile)
+        );
         Assert.True(imported.ExitCode == 0, $"{imported}");
 
         var options = Find("serviceName=[^\"]*").Replace("PASSWORD", password, StringComparison.Ordinal);
@@ -64,7 +67,7 @@ internal sealed class MoveFromRedisSample(string program) : IDisposable
             await Polling.UntilAsync(() => app.Log.Contains("Shipped tea", StringComparison.Ordinal), () => app.Log);
         }
 
-        await using (await StartAsync(sentinel, $"--ConnectionStrings:Firecloud={node}"))
+        await using (await StartAsync(sentinel, $"--ConnectionStrings:Firecloud={node},secret=file:{secretFile}"))
         {
             await AssertCustomerAsync(items: 3);
             Assert.Equal(await _browser.GetStringAsync("/price"), await _browser.GetStringAsync("/price"));

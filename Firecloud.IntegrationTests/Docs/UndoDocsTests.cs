@@ -1,5 +1,6 @@
 using Firecloud.Actors.Settings;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
@@ -20,6 +21,7 @@ public sealed class UndoDocsTests
         await using var redis = await cluster.ConnectAsync();
         await redis.ExecuteAsync("AUTH", "app", password);
         using var directory = new WorkDirectory();
+        await TestSecrets.WriteAsync(Path.Combine(directory.Path, "secret"), TestSecrets.Members);
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "backups.md"));
         var blocks = page.Split("## Undo a deletion")[1].Split("```");
         string[] jobs = [.. Enumerable.Range(0, 300).Select(i => $"{i}".PadLeft(100, 'j'))];
@@ -39,7 +41,7 @@ public sealed class UndoDocsTests
         async Task<string> RunAsync(int exitCode, string commands)
         {
             var script = $$"""
-                firecloud() { dotnet "$0" "$@" --node {{cluster.GetEndpoint(0)}}; }
+                firecloud() { dotnet "$0" "$@" --secret-file secret --node {{cluster.GetEndpoint(0)}}; }
                 redis-cli() { REDISCLI_AUTH='{{password}}' command redis-cli --user app -p {{cluster.RespPort()}} "$@"; }
                 {{commands.Replace(" FILE ", " FILE.backup ", StringComparison.Ordinal)}}
                 """;

@@ -19,10 +19,10 @@ public sealed class TextListenerTests
 {
     [Theory]
     [InlineData("", true)]
-    [InlineData("firecloud.security.users = [USER]", false)]
+    [InlineData("firecloud.security { users = [USER], secrets = [SECRET], anonymous-access = write }", false)]
     [InlineData("firecloud.security.secrets = [SECRET]", false)]
     [InlineData("firecloud.kv739 = off", false)]
-    [InlineData("firecloud.kv739 = on\nfirecloud.security.users = [USER]\nfirecloud.security.secrets = [SECRET]", true)]
+    [InlineData("firecloud.kv739 = on\nfirecloud.security.secrets = [SECRET]", true)]
     public void Text_protocol_must_be_enabled_explicitly_when_secrets_or_users_are_configured(string settings, bool isEnabled)
     {
         settings = settings

@@ -1,6 +1,7 @@
 using Firecloud.Client;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -18,8 +19,12 @@ public sealed class OverloadTests(RangeServerFixture fixture)
     public async Task Concurrent_large_puts_are_done_or_refused_while_another_user_writes()
     {
         await using var admin = await fixture.ResetAsync();
-        await using var first = await FirecloudClient.ConnectAsync($"{fixture.Cluster.GetEndpoint(0)}");
-        await using var second = await FirecloudClient.ConnectAsync($"{fixture.Cluster.GetEndpoint(1)}");
+        await using var first = await FirecloudClient.ConnectAsync(
+            $"{fixture.Cluster.GetEndpoint(0)},secret={TestSecrets.Members}"
+        );
+        await using var second = await FirecloudClient.ConnectAsync(
+            $"{fixture.Cluster.GetEndpoint(1)},secret={TestSecrets.Members}"
+        );
         var value = new byte[ValueBytes];
         var puts = Task.WhenAll(Enumerable.Range(0, 200).Select(i => PutAsync(i % 2 == 0 ? first : second, $"large:{i}")));
         await RepeatUntilAsync(puts, admin, "+OK", "SET", "small", "v");

@@ -3,6 +3,7 @@ using System.Text;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
@@ -282,7 +283,7 @@ public sealed class RespSecurityTests
     private static NodeSettings ParseSettings(string setting) =>
         NodeSettings.From(
             ConfigurationFactory.ParseString(
-                $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\n}}\n{ListenerSettings.ToHocon(setting)}"
+                $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\n}}\n{TestSecrets.AddIfMissing(ListenerSettings.ToHocon(setting))}"
             )
         );
 

@@ -9,6 +9,7 @@ using Firecloud.Server.Access;
 using Firecloud.Tests.Security;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Settings;
 using Xunit;
@@ -202,7 +203,7 @@ public sealed class RespTlsTests : IDisposable
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
         var tls = await CreateTlsConfigAsync($"client-crl = {Hocon.Quote(RevocationListFile)}");
         var text = $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\nsecurity {{\n{tls}\n}}\n}}";
-        var settings = NodeSettings.From(ConfigurationFactory.ParseString(text)).Security;
+        var settings = NodeSettings.From(ConfigurationFactory.ParseString(TestSecrets.AddIfMissing(text))).Security;
         foreach (var breakFile in new Action<string>[] { file => File.WriteAllText(file, ""), File.Delete })
         {
             breakFile(Path.Combine(_directory, name));
@@ -216,7 +217,7 @@ public sealed class RespTlsTests : IDisposable
     {
         var text =
             $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\nsecurity {{\n{await CreateTlsConfigAsync()}\n}}\n}}";
-        var settings = NodeSettings.From(ConfigurationFactory.ParseString(text)).Security;
+        var settings = NodeSettings.From(ConfigurationFactory.ParseString(TestSecrets.AddIfMissing(text))).Security;
         Assert.NotNull(ServerTls.Load(settings));
         FileModes.Set(KeyFile, FileModes.OwnerOnlyFile | UnixFileMode.OtherRead);
         var e = Assert.Throws<ConfigurationException>(() => ServerTls.Load(settings));

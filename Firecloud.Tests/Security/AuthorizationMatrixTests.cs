@@ -75,7 +75,7 @@ public sealed class AuthorizationMatrixTests
     [InlineData(Secret + Users + "firecloud.security.anonymous-access = read", "read", "none")]
     [InlineData(Secret + "firecloud.security.anonymous-access = write", "write", "none")]
     [InlineData(Secret + "firecloud.security.anonymous-access = admin", "admin", "none")]
-    [InlineData("firecloud.security.anonymous-access = read", "read", "read")]
+    [InlineData(Secret + Users + "firecloud { security.anonymous-access = read, kv739 = on }", "read", "read")]
     // An empty list represents a configuration from which the last user was removed.
     [InlineData("firecloud.security.users = [\n]", "none", "none")]
     [InlineData("firecloud { security.users = [], security.anonymous-access = auto }", "none", "none")]

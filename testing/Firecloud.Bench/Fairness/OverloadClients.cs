@@ -6,6 +6,7 @@ using Firecloud.Bench.Stores;
 using Firecloud.Bench.Stores.Resp;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Fairness;
@@ -21,7 +22,7 @@ internal sealed class LibraryPuts(MultiUserCluster cluster) : IBenchmarkStore
 
     public async Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
-        var options = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(30) };
+        var options = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(30), Secret = TestSecrets.Members };
         while (_clients.Count < Clients)
             _clients.Add(await FirecloudClient.ConnectAsync(cluster.Addresses, options));
         return [.. Enumerable.Range(0, connections).Select(i => new Connection(_clients[i % Clients], data))];

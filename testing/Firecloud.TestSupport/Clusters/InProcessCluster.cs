@@ -8,6 +8,7 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Settings;
@@ -55,7 +56,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
               run-by-actor-system-terminate = off
               terminate-actor-system = off
             }
-            {{settings}}
+            {{TestSecrets.AddIfMissing(settings)}}
             """;
     }
 

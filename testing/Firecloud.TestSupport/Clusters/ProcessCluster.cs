@@ -3,6 +3,7 @@
 using System.Collections.Concurrent;
 using System.Globalization;
 using Firecloud.Client;
+using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Settings;
 
@@ -24,7 +25,13 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
 
     private ProcessCluster(ProcessClusterOptions options)
     {
-        _options = options;
+        _options = TestSecrets.IsMissingFrom(options.Settings)
+            ? options with
+            {
+                Settings = TestSecrets.AddIfMissing(options.Settings),
+                ClientSecret = TestSecrets.Members,
+            }
+            : options;
         Addresses = [.. options.Addresses ?? FreePorts.Udp(options.Votes.Count).Select(Loopback)];
         _temporaryDirectory = options.RootDirectory is null ? new WorkDirectory() : null;
         RootDirectory = options.RootDirectory ?? _temporaryDirectory!.Path;
