@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Transactions;
 using Firecloud.Host.Options;
@@ -12,7 +13,7 @@ internal static class TxnCommand
     private const string StandardInput = "-";
 
     // A transaction can write at most 16 MiB, and JSON escaping expands one byte to at most six.
-    private const int MaxInputBytes = 128 << 20;
+    private const int MaxInputCharacters = 128 << 20;
 
     private const string Description = """
         Execute a transaction from JSON. Exits with code 1 if a condition fails, in which case the "else" operations run.
@@ -61,15 +62,24 @@ internal static class TxnCommand
         try
         {
             using var input = path == StandardInput ? Console.OpenStandardInput() : File.OpenRead(path);
-            using var text = new MemoryStream();
-            var buffer = new byte[64 << 10];
-            while (input.Read(buffer) is > 0 and var length)
+            using var reader = new StreamReader(input, new UTF8Encoding(true, throwOnInvalidBytes: true));
+            var text = new StringBuilder();
+            var buffer = new char[64 << 10];
+            while (reader.Read(buffer) is > 0 and var length)
             {
-                if (text.Length + length > MaxInputBytes)
-                    throw new BadInputException($"The transaction in {source} exceeds {MaxInputBytes} bytes. Split it.");
-                text.Write(buffer, 0, length);
+                if (text.Length + length > MaxInputCharacters)
+                    throw new BadInputException(
+                        $"The transaction in {source} exceeds {MaxInputCharacters} characters. Split it."
+                    );
+                if (buffer.AsSpan(0, length).Contains('\0'))
+                    throw new DecoderFallbackException();
+                text.Append(buffer, 0, length);
             }
-            return TxnJson.Parse(text.GetBuffer().AsSpan(0, (int)text.Length));
+            return TxnJson.Parse(Encoding.UTF8.GetBytes(text.ToString()));
+        }
+        catch (DecoderFallbackException)
+        {
+            throw new BadInputException($"The text in {source} is not valid UTF-8. Save it as UTF-8. Nothing was written.");
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
