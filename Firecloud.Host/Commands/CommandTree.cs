@@ -58,6 +58,7 @@ internal static class CommandTree
                     SecretOptions.CreateClientSecretCommand(),
                     NewPasswordCommand.Create(),
                     HashPasswordCommand.Create(),
+                    NewCertificateCommand.Create(),
                 ]
             ),
             new("Set up the shell", [CompletionCommand.Create()]),

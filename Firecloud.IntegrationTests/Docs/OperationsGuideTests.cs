@@ -9,6 +9,9 @@ namespace Firecloud.IntegrationTests.Docs;
 [Trait("Category", "Extended")]
 public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDisposable
 {
+    private const string Bucket = "s3:https://s3.example.com/BUCKET";
+    private const string LocalRepository = "/var/lib/restic";
+
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-machines-").FullName;
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
@@ -19,31 +22,40 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
         Needs.DeploymentTools,
         Needs.OpenSsl,
         Needs.Redis,
+        Needs.Restic,
         Needs.PythonRedis
     )]
     public async Task Documented_deployment_serves_every_call_during_rotations_and_rolling_restarts()
     {
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));
-        var steps = page[page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## 7. ", StringComparison.Ordinal)];
+        var steps = page[
+            page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## In containers", StringComparison.Ordinal)
+        ];
         var blocks = CodeBlock().Matches(steps).Select(m => RedirectOutput(m.Groups[1].Value)).ToList();
         Assert.Equal(8, blocks.Count);
-        var verifyCommands = blocks[^1].Split('\n');
+        var verifyCommands = blocks[4].Split('\n');
         var status = Assert.Single(verifyCommands, l => l.EndsWith(" status", StringComparison.Ordinal));
 
         AssertSucceeded(await DotnetSdk.RunInRepositoryAsync(Command.Program("bash", "-ec", blocks[0])));
         foreach (var file in new[] { "LICENSE", "THIRD-PARTY-NOTICES", "THIRD-PARTY-NOTICES.Microsoft.NETCore.App.txt" })
             Assert.True(File.Exists(Path.Combine(_directory, "firecloud", file)), $"The archive lacks {file}.");
         var scripts = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs");
-        var renewal = blocks[3][blocks[3].IndexOf("for machine", StringComparison.Ordinal)..];
         var script = Path.Combine(_directory, "script");
         await File.WriteAllTextAsync(
             script,
             $"""
-            {string.Concat(blocks[1..^1])}
+            export AWS_ACCESS_KEY_ID=unused AWS_SECRET_ACCESS_KEY=unused
+            {string.Concat(blocks[1..4]).Replace(Bucket, LocalRepository, StringComparison.Ordinal)}
             {verifyCommands[0]}
             for i in $(seq 60); do {status} --timeout 1000 > /dev/null && break; sleep 0.5; done
             {string.Join('\n', verifyCommands[1..])}
-            renew_certificates() ({renewal})
+            {blocks[5].Replace(
+                "restic init",
+                $"restic init && chown -R firecloud-backup {LocalRepository}",
+                StringComparison.Ordinal
+            )}
+            echo "Through Redis: $({blocks[6]})"
+            renew_certificates() ({blocks[7]})
             {RedirectOutput(await File.ReadAllTextAsync(Path.Combine(scripts, "rotate-under-load.sh")))}
             """
         );
@@ -51,6 +63,8 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
         var printed = AssertSucceeded(await DotnetSdk.RunAsync(Command.Program("env", "-C", Command.Root, machines, script)));
         Assert.Matches(@"10\.0\.0\.1:8808 +voting, serving +5 \(quorum: 3\)", printed);
         Assert.Contains("done\nhello\n", printed, StringComparison.Ordinal);
+        Assert.Matches(@"snapshot \w+ saved", printed);
+        Assert.Contains("Through Redis: hello\n", printed, StringComparison.Ordinal);
         Assert.EndsWith("After the rotations: hello\n", printed, StringComparison.Ordinal);
     }
 

@@ -36,6 +36,7 @@ for i in 1 2 3 4; do
     mkdir -p "$folder"/{opt,var,bin}
     cp -a /etc "$folder/etc"
     echo "$name-$i" > "$folder/name"
+    if restic="$(command -v restic)"; then install "$restic" "$folder/bin/"; fi
 done
 
 bin="$machines_folder/bin"
@@ -47,7 +48,7 @@ set -euo pipefail
 export machine="$machines_folder/${1#root@}"
 shift
 unset FIRECLOUD_NODES FIRECLOUD_SECRET_FILE
-PATH="$PATH:/usr/local/bin"
+PATH="/usr/local/bin:$PATH"
 exec nsenter --net="/run/netns/$(cat "$machine/name")" unshare --mount bash -c '
     mount --bind "$machine/etc" /etc && mount --bind "$machine/opt" /opt && mount --bind "$machine/var" /var/lib &&
     mount --bind "$machine/bin" /usr/local/bin && eval "$1"' - "$*"
@@ -64,10 +65,23 @@ cat > "$bin/systemctl" <<'SYSTEMCTL'
 #!/usr/bin/env bash
 # A stub that starts, stops and reloads a service. It does not wait for the service to become ready.
 set -euo pipefail
-unit="/etc/systemd/system/${*: -1}.service"
+name="${*: -1}"
+if [[ "$name" == *.timer ]]; then exec test -e "/etc/systemd/system/$name"; fi
+unit="/etc/systemd/system/${name%.service}.service"
 setting() { sed -n "s/^$1=//p" "$unit"; }
 case "${*:1:$#-1}" in
     "enable --now --no-block" | "start --no-block") ;;
+    start)
+        # The unit runs its commands once, in order.
+        cache="/var/lib/$(setting CacheDirectory)"
+        install -d -o "$(setting User)" "$cache"
+        set -a
+        . "$(setting EnvironmentFile)"
+        . <(setting Environment)
+        RESTIC_CACHE_DIR="$cache"
+        cd /
+        exec setpriv --reuid "$(setting User)" --regid "$(setting Group)" --init-groups --no-new-privs bash -ec "$(setting ExecStart)"
+        ;;
     reload) MAINPID="$(< "$machine/pid")" exec bash -c "$(setting ExecReload)" ;;
     stop)
         kill "$(< "$machine/pid")"

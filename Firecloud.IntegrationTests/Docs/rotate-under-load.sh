@@ -1,5 +1,5 @@
 # Rotates a password, the certificates and the member secret while Redis and .NET clients run. OperationsGuideTests runs this file
-# after the commands of the deployment guide, and defines renew_certificates from the guide's TLS step.
+# after the commands of the deployment guide, and defines renew_certificates from the guide.
 firecloud=build/firecloud/firecloud
 cluster=build/cluster
 
@@ -36,18 +36,16 @@ restart_all() {
 
 dotnet_load() {
     until [[ -e $cluster/stop ]]; do
-        cp -p $cluster/client-secret $cluster/client-secret-in-use
-        FIRECLOUD_NODES="$(printf '%s:8808 ' $machines)" FIRECLOUD_SECRET_FILE=$cluster/client-secret-in-use \
+        FIRECLOUD_NODES="$(printf '%s:8808 ' $machines)" FIRECLOUD_SECRET_FILE=$cluster/app-secret \
             $firecloud load --callers 1 --seconds 4
     done
 }
 
 # Prometheus runs on another machine.
-ssh root@10.0.0.2 curl -fsS -o /dev/null --cacert $cluster/ca.crt -u "admin:$(< $cluster/10.0.0.1/admin-password)" \
+ssh root@10.0.0.2 curl -fsS -o /dev/null --cacert $cluster/ca.crt -u "prometheus:$(< $cluster/prometheus-password)" \
     https://10.0.0.1:9808/metrics
 
 trap 'touch $cluster/stop; wait' EXIT
-ssh root@10.0.0.1 /opt/firecloud/firecloud client-secret --secret-file /etc/firecloud/secret | replace $cluster/client-secret
 # Python would otherwise parse all trusted certificates of the system for each connection.
 SSL_CERT_FILE=$cluster/ca.crt /usr/bin/python3 -I Firecloud.IntegrationTests/Docs/redis-load.py $cluster $machines &
 redis_load=$!
@@ -67,17 +65,11 @@ for machine in $machines; do wait_until rejects $machine "$old_password"; done
 
 echo "Rotating the certificates without a signal."
 renew_certificates
-for machine in $machines; do
-    scp -qp $cluster/$machine/tls.crt $cluster/$machine/tls.key root@$machine:/etc/firecloud/
-    ssh root@$machine 'cd /etc/firecloud && chgrp firecloud tls.crt tls.key && chmod 640 tls.crt tls.key'
-done
 for machine in $machines; do wait_until serves_certificate $machine; done
 
 echo "Rotating the member secret."
 on_all "sed -i '1i $($firecloud new-secret)' /etc/firecloud/secret"
 restart_all
-ssh root@10.0.0.1 /opt/firecloud/firecloud client-secret --secret-file /etc/firecloud/secret | replace $cluster/client-secret
-wait_until cmp $cluster/client-secret $cluster/client-secret-in-use
 on_all "sed -i '2,\$d' /etc/firecloud/secret"
 # The master restarts after node 3 has lost its disk, so the quorum depends on the vote of that node.
 machines="10.0.0.2 10.0.0.3 10.0.0.4 10.0.0.1" restart_all 10.0.0.4

@@ -1,6 +1,8 @@
+using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
+using Firecloud.Server.Access;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
@@ -31,9 +33,9 @@ public sealed class InitCommandTests : IDisposable
             var settings = NodeSettings.From(ConfigFiles.Read(Path.Combine(directory, host, "firecloud.conf")));
             Assert.Equal((node, address, 3), (settings.Self, $"{settings.Address}", settings.Configuration.Votes.Quorum));
             var password = (await File.ReadAllTextAsync(Path.Combine(directory, host, "admin-password"))).Trim();
-            Assert.Equal(["admin", "clients"], settings.Security.Users.Select(user => user.Name));
-            var (admin, clients) = (settings.Security.Users[0], settings.Security.Users[1]);
-            Assert.Equal((AccessLevel.Write, 0), (clients.Level, clients.Passwords.Count));
+            Assert.Equal(["admin", "prometheus", "backup", "app"], settings.Security.Users.Select(user => user.Name));
+            var admin = settings.Security.Users[0];
+            Assert.True(settings.Security.Users[2].IsBackupUser);
             Assert.Equal(
                 ("admin", AccessLevel.Admin, AccessLevel.None),
                 (admin.Name, admin.Level, settings.Access.Anonymous.Level)
@@ -43,6 +45,56 @@ public sealed class InitCommandTests : IDisposable
             secrets.Add((await File.ReadAllTextAsync(Path.Combine(directory, host, "secret"))).Trim());
         }
         Assert.Null(Secrets.FindWeakness(Assert.Single(secrets)));
+    }
+
+    [Fact]
+    public async Task Init_writes_a_certificate_and_credentials_that_match_the_configuration()
+    {
+        var init = Command.Host(
+            "init",
+            _directory,
+            "127.0.0.2",
+            "--user",
+            "shop read shop:",
+            "--tls-name",
+            "db.example.com",
+            "--backup-repository",
+            "/r",
+            "--backup-variable",
+            "TOKEN"
+        );
+        init.Environment["TOKEN"] = "a $b";
+        var run = await Command.RunAsync(init);
+        Assert.True(run.ExitCode == 0, $"{run}");
+        var config = ConfigFiles.Read($"{_directory}/127.0.0.2/firecloud.conf");
+        var security = NodeSettings.From(config).Security;
+
+        var shop = security.Users.Single(user => user.Name == "shop");
+        Assert.Equal((AccessLevel.Read, "shop:"), (shop.Level, Assert.Single(shop.Prefixes)));
+        Assert.True(shop.Passwords[0].Matches(await File.ReadAllBytesAsync($"{_directory}/shop-password")));
+        Assert.Equal(2, Secrets.Read(config)!.Clients.Count);
+        Assert.Matches(
+            @"^FIRECLOUD_NODES='127.0.0.2:8808'\nRESTIC_REPOSITORY='/r'\nRESTIC_PASSWORD='.{43}'\nTOKEN='a \$b'\n$",
+            await File.ReadAllTextAsync($"{_directory}/backup-environment")
+        );
+        var first = LoadTrustedCertificate();
+        Assert.True(first.MatchesHostname("db.example.com"));
+
+        Assert.Equal(0, (await Command.RunAsync(Command.Host("new-certificate", _directory, "127.0.0.2"))).ExitCode);
+        Assert.NotEqual(first.Thumbprint, LoadTrustedCertificate().Thumbprint);
+
+        X509Certificate2 LoadTrustedCertificate()
+        {
+            using var tls = ServerTls.Load(security)!;
+            using var chain = new X509Chain();
+            chain.ChainPolicy.TrustMode = X509ChainTrustMode.CustomRootTrust;
+            chain.ChainPolicy.RevocationMode = X509RevocationMode.NoCheck;
+            chain.ChainPolicy.CustomTrustStore.ImportFromPemFile($"{_directory}/ca.crt");
+            var certificate = tls.Certificate.TargetCertificate;
+            Assert.True(chain.Build(certificate));
+            Assert.True(certificate.MatchesHostname("127.0.0.2"));
+            return certificate;
+        }
     }
 
     [Theory]
@@ -68,7 +120,8 @@ public sealed class InitCommandTests : IDisposable
         );
         Assert.True(run.ExitCode == 0, $"{run}");
         var configs = Directory.GetDirectories(_directory).Select(d => ConfigFiles.Read($"{d}/firecloud.conf")).ToList();
-        Assert.Equal(3, configs.DistinctBy(c => c.GetString("firecloud.http.listen")).Count());
+        foreach (var listener in new[] { "http", "resp", "resp.sentinel", "resp.cluster" })
+            Assert.Equal(3, configs.DistinctBy(c => c.GetString($"firecloud.{listener}.listen").Split(':')[1]).Count());
         Assert.Equal([8908, 8910, 8911], configs.Select(c => NodeSettings.From(c).Control.Port).Order());
         Assert.Equal(3, configs.DistinctBy(c => NodeSettings.From(c).Storage.DataDirectory).Count());
         Assert.All(configs, c => Assert.NotNull(Secrets.Read(c)));
@@ -89,7 +142,10 @@ public sealed class InitCommandTests : IDisposable
             AssertListed($"{settings.Control.Port} | UDP | `control.port`");
         }
         foreach (var config in generated)
-            AssertListed($"{config.GetString("firecloud.http.listen").Split(':')[1]} | TCP | `http.listen`");
+        {
+            foreach (var setting in new[] { "http.listen", "resp.listen", "resp.sentinel.listen", "resp.cluster.listen" })
+                AssertListed($"{config.GetString($"firecloud.{setting}").Split(':')[1]} | TCP | `{setting}`");
+        }
 
         void AssertListed(string row) => Assert.Contains($"\n| {row}", guide, StringComparison.Ordinal);
     }
@@ -109,6 +165,11 @@ public sealed class InitCommandTests : IDisposable
     [InlineData("is specified more than once", "{0}/new", "a", "a:8808")]
     [InlineData("does not encode 32 random bytes", "{0}/new", "a", "--secret-file", "{0}/weak")]
     [InlineData("has an invalid port. Specify a port from 1 to 65535", "{0}/new", "a:b")]
+    [InlineData("is not a pattern", "{0}/new", "a", "--user", "shop write shop:*")]
+    [InlineData("is reserved or appears twice", "{0}/new", "a", "--user", "backup")]
+    [InlineData("start with a name", "{0}/new", "a", "--user", "../shop")]
+    [InlineData("without these quotes", "{0}/new", "a", "--data", "'/data'")]
+    [InlineData("the variable is not set", "{0}/new", "a", "--backup-repository", "/r", "--backup-variable", "UNSET_IN_TEST")]
     [InlineData("'../b' is not a valid host name or IP address", "{0}/new", "../b")]
     public async Task Init_rejects_invalid_arguments_and_writes_no_files(string error, params string[] arguments)
     {
@@ -127,7 +188,7 @@ public sealed class InitCommandTests : IDisposable
     {
         const string Script = """dotnet "$0" init "$1" a b c > /dev/full""";
         var run = await Command.RunAsync(Command.Program("bash", "-c", Script, Command.HostDll, _directory));
-        Assert.Equal((6, 9), (run.ExitCode, Directory.GetFiles(_directory, "*", SearchOption.AllDirectories).Length));
+        Assert.Equal((6, 31), (run.ExitCode, Directory.GetFiles(_directory, "*", SearchOption.AllDirectories).Length));
     }
 
     [Fact]

@@ -29,6 +29,20 @@ internal static class MachineAddresses
         return members;
     }
 
+    /// <summary>Returns the name of each machine's directory, which is the host as typed, so that scripts can predict it.</summary>
+    /// <inheritdoc cref="Parse"/>
+    public static List<string> GetDirectoryNames(string[] machines)
+    {
+        var members = Parse(machines);
+        var areHostsUnique = members.DistinctBy(member => member.Host).Count() == members.Count;
+        return
+        [
+            .. machines.Zip(members, (typed, member) =>
+                areHostsUnique && !typed.StartsWith('[') ? typed.Split(':')[0] : member.ToFileName()
+            ),
+        ];
+    }
+
     public static bool IsLoopback(Member member) => GetIp(member) is { } ip && IPAddress.IsLoopback(ip);
 
     public static bool AreOnSameMachine(Member a, Member b) => GetHost(a) == GetHost(b) || (IsLoopback(a) && IsLoopback(b));
