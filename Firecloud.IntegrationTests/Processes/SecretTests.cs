@@ -32,6 +32,7 @@ public sealed class SecretTests : IAsyncLifetime
                 Votes = [1, 1],
                 OnDisk = true,
                 RootDirectory = _directory,
+                ClientSecret = MemberSecret,
                 Settings = "firecloud.security.derived-client-secret = on\nfirecloud.security.users = [\"clients - write k\"]",
                 WrapCommand = (node, _) =>
                     node == 0

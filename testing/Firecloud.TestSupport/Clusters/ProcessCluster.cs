@@ -25,7 +25,8 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
 
     private ProcessCluster(ProcessClusterOptions options)
     {
-        _options = TestSecrets.IsMissingFrom(options.Settings)
+        var needsSecret = options.ClientSecret is null && TestSecrets.IsMissingFrom(options.Settings);
+        _options = needsSecret
             ? options with
             {
                 Settings = TestSecrets.AddIfMissing(options.Settings),
