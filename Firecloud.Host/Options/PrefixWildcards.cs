@@ -5,8 +5,8 @@ using Firecloud.Transport.Settings;
 namespace Firecloud.Host.Options;
 
 /// <summary>
-/// Warns about a key prefix that the user probably meant as a pattern or a list. The prefix is still taken literally, because keys
-/// can contain any character, and another reading would match more keys.
+/// Warns about a key prefix that the user probably meant as a pattern or a list. The prefix is still taken literally, because
+/// keys can contain any character, and another reading would match more keys.
 /// </summary>
 internal static class PrefixWildcards
 {

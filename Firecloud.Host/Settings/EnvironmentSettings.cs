@@ -13,6 +13,9 @@ internal static partial class EnvironmentSettings
 {
     private static readonly string[] Prefixes = ["FIRECLOUD__", "AKKA__"];
 
+    // The sections in which an ignored variable would leave the node unprotected, or put its data in another place.
+    private static readonly string[] CriticalSections = ["security", "storage"];
+
     /// <summary>
     /// Returns one settings layer for each environment variable that starts with <c>FIRECLOUD__</c> or <c>AKKA__</c>.
     /// </summary>
@@ -24,9 +27,9 @@ internal static partial class EnvironmentSettings
     public static IReadOnlyList<SettingsLayer> Read(IEnumerable<KeyValuePair<string, string>> variables)
     {
         var all = variables.ToList();
-        // Check for misspellings only if a variable name contains "security". The check parses the default settings, which would
+        // Check for misspellings only if a variable names a critical section. The check parses the default settings, which would
         // slow down the startup of every client command.
-        if (all.Exists(v => v.Key.Contains("security", StringComparison.OrdinalIgnoreCase)))
+        if (all.Exists(v => CriticalSections.Any(section => v.Key.Contains(section, StringComparison.OrdinalIgnoreCase))))
             RejectMisspelledNames([.. all.Select(v => IndexSuffixPattern().Replace(v.Key, ""))]);
         return
         [
@@ -39,14 +42,13 @@ internal static partial class EnvironmentSettings
         ];
     }
 
-    // Rejects a security-related variable whose name is misspelled only in its case or underscores. The variable would otherwise
-    // be ignored, and the node would start without the intended protection.
+    // Rejects a critical variable whose name is misspelled only in its case or underscores, and would otherwise be ignored.
     private static void RejectMisspelledNames(List<string> names)
     {
-        var securityVariables = UnknownKeys
-            .GetPaths(NodeSettings.Reference, Secrets.Section)
+        var criticalVariables = CriticalSections
+            .SelectMany(section => UnknownKeys.GetPaths(NodeSettings.Reference, $"firecloud.{section}"))
             .Select(path => path.ToUpperInvariant().Replace(".", "__", StringComparison.Ordinal).Replace('-', '_'));
-        foreach (var expected in securityVariables.Except(names))
+        foreach (var expected in criticalVariables.Except(names))
         {
             if (names.Find(name => GetLetters(name) == GetLetters(expected)) is { } misspelled)
                 throw new ConfigurationException(

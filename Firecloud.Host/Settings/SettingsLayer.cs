@@ -8,7 +8,7 @@ namespace Firecloud.Host.Settings;
 /// <param name="Values">The settings that the source specifies.</param>
 internal sealed record SettingsLayer(string Source, Config Values)
 {
-    /// <summary>Gets the file and the line of each setting, by path. The dictionary is empty unless the source is a file.</summary>
+    /// <summary>Gets the file and the line of each setting, by path, if the source is a file.</summary>
     public IReadOnlyDictionary<string, string> Locations { get; init; } = new Dictionary<string, string>();
 
     /// <summary>Creates a layer from HOCON text that is relative to the <c>firecloud</c> section.</summary>

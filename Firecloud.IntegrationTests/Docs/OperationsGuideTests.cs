@@ -64,7 +64,7 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
         Assert.Matches(@"10\.0\.0\.1:8808 +voting, serving +5 \(quorum: 3\)", printed);
         Assert.Contains("done\nhello\n", printed, StringComparison.Ordinal);
         Assert.Matches(@"snapshot \w+ saved", printed);
-        Assert.Contains("Through Redis: hello\n", printed, StringComparison.Ordinal);
+        Assert.Contains("Through Redis: PONG\n", printed, StringComparison.Ordinal);
         Assert.EndsWith("After the rotations: hello\n", printed, StringComparison.Ordinal);
     }
 

@@ -43,9 +43,9 @@ internal static class ConfigurationDocument
 
             ### File syntax
 
-            Save a file as UTF-8, or as UTF-16 with a byte order mark. Write a value that contains `:`, `*` or `#` in straight double
-            quotes, and start a comment with `#` or `//`. `include "FILE"` and `${path}` work, but `+=`, a setting that refers to
-            itself, and the substitution of environment variables do not.
+            Save a file as UTF-8, or as UTF-16 with a byte order mark. Write a value that contains `:`, `*` or `#` in straight
+            double quotes, and start a comment with `#` or `//`. `include "FILE"` and `${path}` work, but `+=`, a setting that
+            refers to itself, and the substitution of environment variables do not.
 
             ### Sizes and durations
 
@@ -60,8 +60,8 @@ internal static class ConfigurationDocument
             ### Validation
 
             A node does not start if a setting is unknown, has the wrong type or is out of range. It also refuses an empty
-            variable for a list or a TLS setting, and a security variable with the wrong case or with single underscores.
-            The error names the file and the line, or the variable. A data directory with quotes, `~` or `$VARIABLE` is an error too.
+            variable for a list or a TLS setting, and a security or storage variable with the wrong case or single underscores.
+            The error names the file and the line, or the variable. A data directory must not contain quotes, `~` or `$NAME`.
             Nodes that differ in `members`, `votes` or `shards` do not join each other.
 
             ## Supported settings

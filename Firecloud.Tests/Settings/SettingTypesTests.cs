@@ -146,7 +146,8 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("Firecloud__Security__Users__0", "FIRECLOUD__SECURITY__USERS")]
     [InlineData("FIRECLOUD_SECURITY__TLS__CLIENT_CA", "FIRECLOUD__SECURITY__TLS__CLIENT_CA")]
     [InlineData("FIRECLOUD_SECURITY_SECRETS", "FIRECLOUD__SECURITY__SECRETS")]
-    public void EnvironmentSettings_rejects_a_misspelled_security_variable_unless_the_correct_variable_is_set(
+    [InlineData("FIRECLOUD_STORAGE_DATA_DIR", "FIRECLOUD__STORAGE__DATA_DIR")]
+    public void EnvironmentSettings_rejects_a_misspelled_critical_variable_unless_the_correct_variable_is_set(
         string name,
         string correctName
     )

@@ -1,3 +1,4 @@
+using System.Buffers;
 using Akka.Configuration;
 
 namespace Firecloud.Transport.Settings;
@@ -24,6 +25,8 @@ internal sealed class HoconSyntax
     private const string EncodingError = "the text is not valid UTF-8. Save the file as UTF-8.";
     private const string BackslashError =
         "a backslash starts an escape sequence. Write a Windows path in double quotes and with forward slashes, as in \"C:/data\".";
+
+    private static readonly SearchValues<char> NameEnds = SearchValues.Create("=:{#\n\"$");
 
     private readonly string _file;
     private readonly char[] _text;
@@ -155,7 +158,7 @@ internal sealed class HoconSyntax
             ? "a comma ends a value. Write a number as 10000 or 1.5, and a list as [1, 2]."
             : "expected '=' after the name of a setting. Write name = value, a list as [\"a\", \"b\"], and # before a comment.";
 
-    private bool IsAtNextField() => IsAtWord && Rest[Rest.IndexOfAny("=:{#\n\"$")] is '=' or ':' or '{';
+    private bool IsAtNextField() => IsAtWord && Rest[Rest.IndexOfAny(NameEnds)] is '=' or ':' or '{';
 
     private string ReadName(string section)
     {

@@ -2,7 +2,7 @@ using System.Text.RegularExpressions;
 
 namespace Firecloud.Transport.Settings;
 
-/// <summary>Finds characters in a path or a key prefix that the user meant as syntax, but that would be taken literally.</summary>
+/// <summary>Finds characters in a path or a key prefix that are meant as syntax, but would be taken literally.</summary>
 internal static partial class TypedText
 {
     /// <summary>Returns true for straight and typographic quotation marks.</summary>

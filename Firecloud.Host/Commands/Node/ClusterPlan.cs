@@ -103,7 +103,7 @@ internal sealed class ClusterPlan
               node = {{node}}
               members = {{Hocon.List(Members)}}
               votes = [{{string.Join(", ", Votes)}}]
-              # The node stores the ID of the cluster in this file, so that it refuses requests after the loss of all data directories.
+              # The node stores the cluster's ID in this file, so that it refuses requests after the loss of all disks.
               cluster-id = {{FileReference("cluster-id")}}
               # The failure zone of this machine, such as its rack. A node without a zone counts as a zone of its own.
               zone = {{Hocon.Quote(Zones[node] ?? "")}}
@@ -126,7 +126,7 @@ internal sealed class ClusterPlan
                 users = [
                   {{string.Join("\n      ", users)}}
                 ]
-                # A .NET client has the rights of the user with the name of its secret. `firecloud new-secret` prints a new secret.
+                # A .NET client has the rights of the user with the name of its secret, which `firecloud new-secret` generates.
                 client-secrets = [
                   {{string.Join("\n      ", clientSecrets)}}
                 ]

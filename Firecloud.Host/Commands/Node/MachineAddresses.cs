@@ -29,7 +29,7 @@ internal static class MachineAddresses
         return members;
     }
 
-    /// <summary>Returns the name of each machine's directory, which is the host as typed, so that scripts can predict it.</summary>
+    /// <summary>Returns each machine's directory name, which is the host as typed, so that scripts can predict it.</summary>
     /// <inheritdoc cref="Parse"/>
     public static List<string> GetDirectoryNames(string[] machines)
     {
