@@ -13,6 +13,9 @@ internal static partial class EnvironmentSettings
 {
     private static readonly string[] Prefixes = ["FIRECLOUD__", "AKKA__"];
 
+    // The sections in which an ignored variable would leave the node unprotected, or put its data in another place.
+    private static readonly string[] CriticalSections = ["security", "storage"];
+
     /// <summary>
     /// Returns one settings layer for each environment variable that starts with <c>FIRECLOUD__</c> or <c>AKKA__</c>.
     /// </summary>
@@ -24,9 +27,9 @@ internal static partial class EnvironmentSettings
     public static IReadOnlyList<SettingsLayer> Read(IEnumerable<KeyValuePair<string, string>> variables)
     {
         var all = variables.ToList();
-        // Check for misspellings only if a variable name contains "security". The check parses the default settings, which would
+        // Check for misspellings only if a variable names a critical section. The check parses the default settings, which would
         // slow down the startup of every client command.
-        if (all.Exists(v => v.Key.Contains("security", StringComparison.OrdinalIgnoreCase)))
+        if (all.Exists(v => CriticalSections.Any(section => v.Key.Contains(section, StringComparison.OrdinalIgnoreCase))))
             RejectMisspelledNames([.. all.Select(v => IndexSuffixPattern().Replace(v.Key, ""))]);
         return
         [
@@ -39,14 +42,13 @@ internal static partial class EnvironmentSettings
         ];
     }
 
-    // Rejects a security-related variable whose name is misspelled only in its case or underscores. The variable would otherwise
-    // be ignored, and the node would start without the intended protection.
+    // Rejects a critical variable whose name is misspelled only in its case or underscores, and would otherwise be ignored.
     private static void RejectMisspelledNames(List<string> names)
     {
-        var securityVariables = UnknownKeys
-            .GetPaths(NodeSettings.Reference, Secrets.Section)
+        var criticalVariables = CriticalSections
+            .SelectMany(section => UnknownKeys.GetPaths(NodeSettings.Reference, $"firecloud.{section}"))
             .Select(path => path.ToUpperInvariant().Replace(".", "__", StringComparison.Ordinal).Replace('-', '_'));
-        foreach (var expected in securityVariables.Except(names))
+        foreach (var expected in criticalVariables.Except(names))
         {
             if (names.Find(name => GetLetters(name) == GetLetters(expected)) is { } misspelled)
                 throw new ConfigurationException(
@@ -88,14 +90,23 @@ internal static partial class EnvironmentSettings
             );
         }
         if (!isList && !isNumbered)
-            return Hocon.Quote(value);
-        if (value.TrimStart() is ['[' or '{', ..])
-        {
-            HoconValidator.Check(path, value);
-            return value;
-        }
-        return Hocon.List(items);
+            return Hocon.Quote(RejectQuotes(path, value.Trim()));
+        if (value.TrimStart() is ['[' or '{', ..] && !StartsWithIPv6Address().IsMatch(value))
+            return HoconValidator.Check(path, $"{path} = {value}").Text[$"{path} = ".Length..];
+        return Hocon.List(items.Select(item => RejectQuotes(path, item)));
     }
+
+    // The quotes are not removed, because a node that has used a quoted data directory would then start without its data.
+    private static string RejectQuotes(string path, string value) =>
+        TypedText.HasOuterQuote(value)
+            ? throw new ConfigurationException(
+                $"{path} = {(path.StartsWith(Secrets.Section, StringComparison.Ordinal) ? "***" : value)}: must be written without quotes, which would become part of the value. "
+                    + "Unlike a shell, docker run --env-file keeps them."
+            )
+            : value;
+
+    [GeneratedRegex(@"^\s*\[[0-9A-Fa-f:]+\]:")]
+    private static partial Regex StartsWithIPv6Address();
 
     [GeneratedRegex("__[0-9]+$")]
     private static partial Regex IndexSuffixPattern();
