@@ -8,7 +8,6 @@ using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Health;
-using Firecloud.Protocol.Model;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Web;
