@@ -9,8 +9,8 @@ groups:
         expr: >
           max by (job, firecloud_cluster, instance, firecloud_cell, firecloud_member) (firecloud_member_index)
           or on (job, firecloud_cluster, instance) (firecloud:member_index and on (job, firecloud_cluster, instance) up)
-      # The cells without a serving member. The exceptions are a cell that only Prometheus cannot reach, a cell that has been
-      # removed, and a cluster with serving nodes of version 1.1.0, which do not export their cell.
+      # The cells without a serving member. The exceptions are a cell that only Prometheus cannot reach, and a cell that has
+      # been removed.
       - alert: FirecloudCellUnreachable
         expr: >
           count by (job, firecloud_cluster, firecloud_cell) (firecloud:member_index)
@@ -20,8 +20,6 @@ groups:
           unless on (job, firecloud_cluster, firecloud_cell) (
             firecloud:member_index and on (job, firecloud_cluster) firecloud_cell_shards
             unless on (job, firecloud_cluster, firecloud_cell) firecloud_cell_shards > 0)
-          unless on (job, firecloud_cluster) (
-            firecloud_serving == 1 unless on (job, firecloud_cluster, instance) firecloud:member_index)
         for: 30s
         labels: { severity: critical, cause: quorum }
         annotations:

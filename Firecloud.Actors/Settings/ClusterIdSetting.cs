@@ -13,6 +13,8 @@ internal static class ClusterIdSetting
     public static ulong Read(ConfigReader reader)
     {
         var value = reader.ReadString("cluster-id");
+        if (TypedText.FindPathMistake(GetFile(value)) is { } mistake)
+            throw reader.InvalidSetting("cluster-id", value, mistake);
         try
         {
             var text = GetFile(value) is { Length: > 0 } file ? File.ReadAllText(file).Trim() : value;

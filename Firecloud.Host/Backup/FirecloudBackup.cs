@@ -212,6 +212,7 @@ internal static class FirecloudBackup
     /// </param>
     /// <param name="allowsPartial">True to accept a backup that lacks some shards.</param>
     /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
+    /// <param name="onKept">Receives each key that a client has created meanwhile, or null to replace such keys.</param>
     /// <param name="cancellationToken">A token that cancels the restore. Some keys may already have been written.</param>
     /// <exception cref="BackupFileException">The backup file failed verification. Nothing was written.</exception>
     /// <exception cref="FirecloudException">
@@ -227,6 +228,7 @@ internal static class FirecloudBackup
         bool resume = false,
         bool allowsPartial = false,
         IProgress<BulkProgress>? progress = null,
+        Action<byte[]>? onKept = null,
         CancellationToken cancellationToken = default
     )
     {
@@ -277,7 +279,7 @@ internal static class FirecloudBackup
                 .RaiseAboveAsync(savedEpoch, cancellationToken)
                 .ConfigureAwait(false);
         }
-        return await ApplyAsync(client, summary, restored, progress, cancellationToken).ConfigureAwait(false);
+        return await ApplyAsync(client, summary, restored, progress, onKept, cancellationToken).ConfigureAwait(false);
     }
 
     // Copies the scanned records to a second temporary file, and replaces each B-tree root with its collection's chunks. Reading
@@ -309,6 +311,7 @@ internal static class FirecloudBackup
         BackupSummary summary,
         long restored,
         IProgress<BulkProgress>? progress,
+        Action<byte[]>? onKept,
         CancellationToken cancellationToken
     )
     {
@@ -318,7 +321,7 @@ internal static class FirecloudBackup
         var bytes = 0L;
         using var reader = new BackupReader(summary.File);
         var step = new ProgressStep("restore", progress) { GetFraction = () => (double)bytes / summary.Bytes };
-        var loader = new RecordLoader(client, step, cancellationToken);
+        var loader = new RecordLoader(client, step, cancellationToken) { OnKept = onKept };
         try
         {
             await loader.WriteAsync(ReadMissing().ToAsyncEnumerable()).ConfigureAwait(false);

@@ -54,6 +54,9 @@ internal static class NodeOptions
         try
         {
             layers = Read(parseResult, parseResult.GetValue(ConfigFile), parseResult.GetValue(LegacyArgumentList) ?? []);
+            layers = PrivateSecret.AddIfNeeded(layers);
+            if (layers.Contains(PrivateSecret.Layer))
+                Console.Error.WriteLine(PrivateSecret.Notice);
             return true;
         }
         catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)
@@ -118,7 +121,7 @@ internal static class NodeOptions
 
     private static Config Reload(ParseResult parseResult, string file, ISet<string> opened)
     {
-        var layers = Read(parseResult, file, [], opened);
+        var layers = PrivateSecret.AddIfNeeded(Read(parseResult, file, [], opened));
         SettingsLayer.Validate(layers, config => NodeSettings.From(config));
         return NodeLog.AddTo(SettingsLayer.Merge(layers));
     }

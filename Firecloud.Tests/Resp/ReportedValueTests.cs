@@ -55,6 +55,8 @@ public sealed class ReportedValueTests
     [InlineData("XREADGROUP GROUP g c STREAMS s 0")]
     [InlineData("XREADGROUP GROUP g c BLOCK 1 STREAMS s >")]
     [InlineData("XREADGROUP GROUP g c BLOCK 1 STREAMS other s > >")]
+    [InlineData("XAUTOCLAIM s g c 0 0")]
+    [InlineData("XCLAIM s g c 0 1-1")]
     public async Task Poll_without_a_result_resets_the_idle_time_of_its_consumer(string poll)
     {
         var clock = new ManualWallClock();

@@ -1,5 +1,7 @@
 using Akka.Configuration;
 using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Host.Settings;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -30,6 +32,23 @@ public sealed class UdpPortBypassTests
             Assert.StartsWith($"firecloud.security.{setting} requires a member secret", error.Message, StringComparison.Ordinal);
             Assert.False(FirecloudNode.SystemConfig(settings + Secret).IsEmpty);
         }
+    }
+
+    [Theory]
+    [InlineData(Member, "users = [\"app - write\"]", true)]
+    [InlineData(Member, ClientCertificates, true)]
+    [InlineData(Member, "", false)]
+    [InlineData(Member, "users = [], secrets = wrong", false)]
+    [InlineData(Member + "\n" + Secret, "users = []", false)]
+    [InlineData(Member + "\nfirecloud.members = [\"a:1\", \"b:1\"]", "users = []", false)]
+    [InlineData(Spare, "users = []", false)]
+    public void Single_node_closes_its_UDP_port_with_a_private_secret(string role, string security, bool hasPrivateSecret)
+    {
+        var layers = PrivateSecret.AddIfNeeded([new SettingsLayer("file", $"{role}\nfirecloud.security {{\n{security}\n}}\n")]);
+
+        Assert.Equal(hasPrivateSecret, layers.Contains(PrivateSecret.Layer));
+        if (hasPrivateSecret)
+            Assert.True(NodeSettings.From(SettingsLayer.Merge(layers)).Access.HasSecret);
     }
 
     [Theory]

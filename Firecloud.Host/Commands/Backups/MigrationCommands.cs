@@ -7,6 +7,7 @@ using Firecloud.Host.Backup;
 using Firecloud.Host.Migration;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands.Backups;
 
@@ -59,7 +60,7 @@ internal static partial class MigrationCommands
             result =>
             {
                 // An empty prefix can be a variable that is not set.
-                if (result.Tokens.Any(token => token.Value is "" or [.., '*']))
+                if (result.Tokens.Any(token => token.Value is "" || TypedText.FindPrefixMistake(token.Value) is not null))
                     result.AddError(
                         "--delete-foreign needs a prefix without wildcards, such as blog:. See also --delete-all-foreign."
                     );

@@ -1,7 +1,9 @@
+using System.Collections.Concurrent;
 using System.CommandLine;
 using System.Text;
 using Firecloud.Host.Backup;
 using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
 
 namespace Firecloud.Host.Commands.Backups;
 
@@ -76,9 +78,17 @@ internal static class RestoreCommand
     private static Task<int> RestoreAllAsync(ParseResult parsed, CancellationToken stop) =>
         BackupCommands.RunAsync(parsed, modifiesCluster: true, async (client, progress) =>
         {
+            ConcurrentQueue<byte[]> kept = [];
             var summary = await BackupStreams.ReadAsync(parsed.GetValue(File)!, RestoreFileAsync, stop);
             var text = $"Restored {BackupCommands.FormatSize(summary)} from {summary.File}";
-            return () => BackupCommands.PrintSummary(parsed.GetValue(ClientCommands.JsonOption), text, summary);
+            return () =>
+            {
+                var isJson = parsed.GetValue(ClientCommands.JsonOption);
+                foreach (var key in kept)
+                    Printer.PrintFinding(isJson, "different", key, "The key was created during the restore.");
+                var code = BackupCommands.PrintSummary(isJson, text, summary);
+                return kept.IsEmpty ? code : ExitCodes.KeysKept;
+            };
 
             Task<BackupSummary> RestoreFileAsync(string path) =>
                 parsed.GetValue(Cell) is { } lost
@@ -95,6 +105,7 @@ internal static class RestoreCommand
                         parsed.GetValue(Resume),
                         parsed.GetValue(Partial),
                         progress,
+                        parsed.GetValue(Overwrite) || parsed.GetValue(Resume) ? null : kept.Enqueue,
                         stop
                     );
         });

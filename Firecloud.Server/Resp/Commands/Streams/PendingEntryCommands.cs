@@ -118,6 +118,7 @@ internal static class PendingEntryCommands
         {
             if (lastId.Value > group.State.LastId.Value)
                 group.SetState(group.State with { LastId = lastId });
+            group.MarkSeen(claim.Consumer, call.GetNowMs());
             return Describe(claim, claim.Claim(group, ids, call.GetNowMs()));
         });
 
@@ -144,6 +145,7 @@ internal static class PendingEntryCommands
         arguments.Require(count > 0, StreamErrors.InvalidCount);
         return RunOnGroup(arguments, name, group =>
         {
+            group.MarkSeen(claim.Consumer, call.GetNowMs());
             var (cursor, claimed, deleted) = claim.ClaimNext(group, first, count, call.GetNowMs());
             return Row(cursor, Describe(claim, claimed), Sequence(deleted, id => id));
         });
