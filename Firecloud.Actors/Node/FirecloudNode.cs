@@ -153,6 +153,8 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <inheritdoc cref="NodeContext.Interruptions"/>
     internal Interruptions Interruptions => _context.Interruptions;
 
+    internal ArrivalClock Arrivals { get; } = new();
+
     /// <summary>Gets the sizes of the large values in the local store.</summary>
     internal LargeValueSizes LargeValues => _context.LargeValues;
 

@@ -3,7 +3,6 @@ using System.Net;
 using System.Net.Sockets;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Stores;
-using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Sockets;
 using Xunit;
 

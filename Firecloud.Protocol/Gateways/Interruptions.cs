@@ -28,7 +28,6 @@ internal sealed class Interruptions
     private long _awakeUntilMs = long.MaxValue;
     private long _cutOffMs = long.MinValue;
     private long _lastInputMs;
-    private long _lastArrivalUs;
     private long? _quorumLostMs;
     private bool _hasHadQuorum;
 
@@ -44,18 +43,6 @@ internal sealed class Interruptions
 
     /// <summary>Returns true if a command that arrived at the given time has waited through an outage.</summary>
     public bool HasWaitedThroughOutage(long receivedMs) => receivedMs <= Volatile.Read(ref _cutOffMs);
-
-    /// <summary>
-    /// Returns the time at which a client's input arrives now, in microseconds. The times increase with each call, although the
-    /// clock is coarse. Any thread may call this method.
-    /// </summary>
-    public long CreateArrivalUs(long nowMs)
-    {
-        var lastUs = Volatile.Read(ref _lastArrivalUs);
-        if (lastUs < nowMs * 1000)
-            Interlocked.CompareExchange(ref _lastArrivalUs, nowMs * 1000, lastUs);
-        return Interlocked.Increment(ref _lastArrivalUs);
-    }
 
     /// <summary>Advances the clock before an input is processed, and returns true if a process pause has just ended.</summary>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>

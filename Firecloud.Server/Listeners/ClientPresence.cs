@@ -1,4 +1,6 @@
 using System.Net.Sockets;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Transport.Timing;
@@ -21,6 +23,7 @@ internal sealed class ClientPresence : IRemoteClient
 
     private readonly Lock _lock = new();
     private readonly Interruptions _interruptions;
+    private readonly ArrivalClock _arrivals;
     private readonly TimeProvider _time;
     private readonly Socket? _socket;
     private readonly long _connectedMs;
@@ -32,12 +35,13 @@ internal sealed class ClientPresence : IRemoteClient
     private long? _acknowledgedBytes;
     private bool _isHalfClosed;
 
-    public ClientPresence(ConnectionContext connection, Interruptions interruptions, TimeProvider time)
+    public ClientPresence(ConnectionContext connection, FirecloudNode node)
     {
-        _interruptions = interruptions;
-        _time = time;
+        _interruptions = node.Interruptions;
+        _arrivals = node.Arrivals;
+        _time = node.Time;
         _socket = connection.Features.Get<IConnectionSocketFeature>()?.Socket;
-        _receivedMs = time.MonotonicMs();
+        _receivedMs = _time.MonotonicMs();
         // The connection may have waited in the accept backlog.
         _connectedMs = _receivedMs - TcpProgress.GetInputAgeMs(_socket);
         connection.ConnectionClosed.UnsafeRegister(static self => ((ClientPresence)self!).OnClosed(), this);
@@ -63,7 +67,7 @@ internal sealed class ClientPresence : IRemoteClient
                 Observe(nowMs);
             if (!HasClosed)
             {
-                _presentUs = _interruptions.CreateArrivalUs(nowMs);
+                _presentUs = _arrivals.Next(nowMs);
                 Volatile.Write(ref _arrivedUs, _presentUs);
                 return;
             }

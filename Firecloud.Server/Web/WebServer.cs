@@ -50,7 +50,7 @@ internal sealed class WebServer : IAsyncDisposable
         Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs)
         {
             Budget = budget,
-            CreatePresence = connection => new ClientPresence(connection, node.Interruptions, node.Time),
+            CreatePresence = connection => new ClientPresence(connection, node),
         };
         var warnings = new ClientWarnings(Logging.GetLogger(system, "http"), system.Time());
         var builder = WebListener.CreateBuilder(node.Settings, address, Connections, tls, warnings);

@@ -57,7 +57,7 @@ internal sealed class RespConnection : IClientContext
         _slot = slot;
         _readsStopped = new CancellationTokenSource(Timeout.InfiniteTimeSpan, server.Time);
         Session = session;
-        Presence = new ClientPresence(context, server.Node.Interruptions, server.Node.Time);
+        Presence = new ClientPresence(context, server.Node);
         Account = new ClientAccount(server.Budget, slot.Address, $"{(session.RemoteEndPoint as IPEndPoint)?.Address}", Presence)
         {
             Terminated = _termination.Token,

@@ -82,7 +82,7 @@ internal sealed class ClientDepartures(Simulation simulation, FaultInjector faul
 
         public bool HasClosed { get; set; }
 
-        public long ArrivedUs { get; } = node.Coordinator?.Interruptions.CreateArrivalUs(node.ClockMs) ?? 0;
+        public long ArrivedUs => (_sentMs * 1000) + 1;
 
         public bool MayHaveLeft() => node.Coordinator!.Interruptions.HasWaitedThroughOutage(_sentMs);
 
