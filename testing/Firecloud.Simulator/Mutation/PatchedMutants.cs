@@ -25,7 +25,7 @@ internal static class PatchedMutants
             "RunWriteOfDepartedClient",
             "An owner executes the write of a client that has left, although a later write has overtaken it.",
             LateWriteSwarms.DepartedClients,
-            new Patch("[||]if (request.Arrival is not { } arrival)", "return null;")
+            new Patch("[||]if (_returnedKeys.Count > 0 && nowMs - _returnedMs > RepeatMs)", "return null;")
         ),
         Create(
             "RetryAfterOutage",
