@@ -52,6 +52,9 @@ internal sealed class ClientPresence : IRemoteClient
     /// <summary>Gets a value indicating whether the client is known to have closed at least its sending side.</summary>
     public bool HasClosed => _closedMs is not null;
 
+    /// <summary>Returns <see cref="HasClosed"/> after querying the socket, which may have unread input.</summary>
+    public bool CheckClosed() => HasClosed || TcpProgress.HasPeerClosed(_socket);
+
     /// <summary>Records that the client's next commands have been read.</summary>
     /// <param name="hasWaited">True if the input was already there when the connection asked for it.</param>
     public void OnReceived(bool hasWaited)

@@ -33,6 +33,7 @@ internal sealed class RespConnection : IClientContext
     private readonly RespServer _server;
     private readonly ConnectionContext _context;
     private readonly ConnectionSlot _slot;
+    private readonly ClientPause? _pauseAtConnect;
     private readonly ClientInput _input;
     private readonly CommandReader _reader;
     private readonly ClientOutput _output;
@@ -55,6 +56,7 @@ internal sealed class RespConnection : IClientContext
         _server = server;
         _context = context;
         _slot = slot;
+        _pauseAtConnect = server.Switchover.Pause;
         _readsStopped = new CancellationTokenSource(Timeout.InfiniteTimeSpan, server.Time);
         Session = session;
         Presence = new ClientPresence(context, server.Node);
@@ -285,7 +287,11 @@ internal sealed class RespConnection : IClientContext
             if (GetPause() is { } pause && !read.Buffer.IsEmpty)
             {
                 _input.Advance(read.Buffer, read.Buffer, hasMore: true, isUnauthenticated: false);
+                var wasInUse = pause != _pauseAtConnect && Presence.ArrivedUs > 0;
                 await WaitForEndOfPauseAsync(pause);
+                // A library that closes its connection at the announcement sends these commands again to the new primary.
+                if (wasInUse && Presence.CheckClosed())
+                    break;
                 continue;
             }
             var turn = OnInputRead(hasData: !read.Buffer.IsEmpty, hasWaited);
