@@ -77,8 +77,10 @@ internal sealed class Admission(Proposer proposer)
             return true; // Such a request never changes the ballot, so the checks below do not apply.
         var owner = GetOwner(request);
         var minBallot = _context.Rules.AtMostOnce.GetMinBallot(request);
+        // The rounds of a new cluster start at the clock, so a node that has seen no ballot measures from its own first one.
+        var known = owner.HighestSeen.IsNone ? owner.NextBallot : owner.HighestSeen;
         var isBallotPlausible =
-            _context.Rules.AtMostOnce.IsWithinJumpLimit(minBallot, owner.HighestSeen, gateway.From.IsTrusted)
+            _context.Rules.AtMostOnce.IsWithinJumpLimit(minBallot, known, gateway.From.IsTrusted)
             || owner.IsFromEarlierCell(minBallot);
         if (!isBallotPlausible && _context.Reachability.HasQuorum)
         {
