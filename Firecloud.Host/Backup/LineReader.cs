@@ -49,7 +49,7 @@ internal sealed class LineReader(Stream input, int maxLineLength) : IDisposable
                 var line = Encode(_buffer.AsSpan(_start, length));
                 _followsReturn = newlineIndex >= 0 && _buffer[_start + length] == '\r';
                 _start += newlineIndex >= 0 ? length + 1 : length;
-                return line;
+                return new ReadOnlyMemory<byte>(line);
             }
             if (_atEnd)
                 return null;

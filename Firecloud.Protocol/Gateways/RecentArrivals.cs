@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Gateways;
 
-/// <summary>Remembers when the recent writes of a gateway arrived, because a new owner knows only their request numbers.</summary>
+/// <summary>Remembers when a gateway's recent writes arrived, because a new owner knows only their request numbers.</summary>
 internal sealed class RecentArrivals
 {
     private const int Capacity = 4096;

@@ -74,7 +74,7 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
     public async Task Import_of_an_export_raises_the_versions_in_every_cell_and_requires_the_secret_of_the_members()
     {
         using var lines = new MemoryStream();
-        await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudLines.ExportAsync(fixture.App, lines));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudLines.ExportAsync(fixture.App, Stream.Null));
         Assert.Equal(Keys.Length, await FirecloudLines.ExportAsync(fixture.Admin, lines));
         Assert.Equal(Keys, FindKeys(Encoding.UTF8.GetString(lines.ToArray())));
         var highest = Cluster.RunningNodes.Max(node => Cluster.Node(node).Configuration.Epoch);

@@ -6,7 +6,6 @@ using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
-using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Xunit;
 

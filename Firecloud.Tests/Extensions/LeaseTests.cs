@@ -140,7 +140,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         // Akka's Cluster Singleton and Cluster Sharding must each hold a lock that is named after their lease.
         Assert.NotNull(await fixture.Remote.GetAsync(StoreKey.ForLock("akka/lease/app-singleton-akka://app/user/counter")));
         var shardLocks = Enumerable.Range(0, 10).Select(shard => StoreKey.ForLock($"akka/lease/app-shard-entities-{shard}"));
-        Assert.Contains(await fixture.Remote.GetManyAsync([.. shardLocks]), shardLock => shardLock is not null);
+        Assert.Contains(await Task.WhenAll(shardLocks.Select(key => fixture.Remote.GetAsync(key))), held => held is not null);
 
         AkkaConfigurationBuilder ConfigureCluster(AkkaConfigurationBuilder builder, int seedPort) =>
             ConfigureDefaults(builder)

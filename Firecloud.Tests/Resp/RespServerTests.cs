@@ -135,7 +135,8 @@ public sealed class RespServerTests(ITestOutputHelper output)
         await using (var second = await cluster.ConnectAsync())
         {
             await using var third = await cluster.ConnectAsync();
-            Assert.Equal("+PONG", await third.ExecuteAsync("PING"));
+            foreach (var admitted in new[] { client, second, third })
+                Assert.Equal("+PONG", await admitted.ExecuteAsync("PING"));
             await using var fourth = await cluster.ConnectAsync();
             Assert.Equal("-ERR max number of clients reached", await fourth.ReadAsync());
             Assert.Null(await fourth.ReadAsync());

@@ -14,6 +14,7 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using System.Text;
+using Firecloud.Transport.Management;
 
 namespace Firecloud.Transport.Datagrams;
 

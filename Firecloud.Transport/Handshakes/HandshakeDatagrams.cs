@@ -1,6 +1,7 @@
 // This class is immutable and thread-safe.
 using System.Net;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Routing;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Settings;

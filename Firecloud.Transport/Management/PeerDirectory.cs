@@ -4,7 +4,6 @@ using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Runtime.CompilerServices;
 using Akka.Actor;
-using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Management;
 

@@ -1,5 +1,6 @@
 // Tests the binary encoding of datagram headers, variable-length integers, checksums and Hello payloads.
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;
 using Xunit;
 

@@ -1,6 +1,6 @@
 using Akka.Configuration;
 
-namespace Firecloud.Transport.Datagrams;
+namespace Firecloud.Transport.Management;
 
 /// <summary>A range of supported protocol versions. A version covers both the handshake and the messages of a session.</summary>
 /// <param name="Min">The lowest supported version.</param>
