@@ -55,10 +55,6 @@ public sealed class IncidentAlertTests : IDisposable
         AssertAlertsAsync(cells, faults, [first, second]);
 
     [ConditionalFact(Needs.Promtool)]
-    public Task Dead_node_is_not_a_lost_quorum_if_the_other_nodes_do_not_export_their_index() =>
-        AssertAlertsAsync(1, "dead:3 old:012", ["NodeDown instance='n3'"]);
-
-    [ConditionalFact(Needs.Promtool)]
     public Task Alert_does_not_inhibit_the_alerts_of_another_cluster() =>
         AssertAlertsAsync(1, "dead:01", [QuorumLost], "dead:1", "NodeDown instance='n1'");
 

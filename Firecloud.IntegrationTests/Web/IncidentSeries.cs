@@ -23,8 +23,7 @@ internal sealed class IncidentSeries(string cluster, int cells, string faults)
             foreach (var (before, after) in healthy.GetGauges(node).Zip(GetGauges(node)))
             {
                 var later = isScraped ? $"{after.Value}x{FaultySamples}" : "stale";
-                if (!Has("old", node) || !before.Series.StartsWith("firecloud_member_index", StringComparison.Ordinal))
-                    yield return (before.Series, $"{before.Value}x{HealthySamples} {later}");
+                yield return (before.Series, $"{before.Value}x{HealthySamples} {later}");
             }
             if (isScraped && GetRefusal(node) is { } error)
             {

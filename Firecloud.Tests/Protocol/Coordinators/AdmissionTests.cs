@@ -4,6 +4,7 @@ using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
@@ -54,6 +55,19 @@ public class AdmissionTests
         );
         Assert.Equal(ballot, GetOwnedBallot(node));
         Assert.All(_replicas.Stores, s => Assert.Equal(ballot, s.GetPromised(0)));
+    }
+
+    [Fact]
+    public void Coordinator_that_has_seen_no_ballot_accepts_the_first_ballot_of_a_new_cluster()
+    {
+        const long WallMs = Epochs.ClockOriginMs + 1_000_000;
+        var node = CreateNode();
+        node.SetTime(new ClusterTime(WallMs, WallMs));
+        var first = new Ballot(1, Ballot.GetFirstRound(1, WallMs - 10), 3, 5);
+
+        SendRequests(node, Client, 1, Make.Request(1, Operation.Get, first, attempt: 2, mode: RequestMode.MustOwn));
+
+        Assert.Equal(ReplyStatus.Done, Assert.Single(RunUntilIdle(node)).Status);
     }
 
     // Rejected requests must not count towards the rate limit for shard takeovers. Otherwise, a client that sends 1,000 such
