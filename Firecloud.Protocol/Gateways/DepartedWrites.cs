@@ -45,7 +45,14 @@ internal static class DepartedWrites
     }
 
     /// <summary>
-    /// Adds an attempt to an outbox. Retries are sent in any order, so the write of a client that has left moves ahead of the
+    /// Sorts requests for their retries by arrival. The write of a client that has only just left is not checked, and would
+    /// otherwise replace a later one.
+    /// </summary>
+    public static PendingRequest[] Order(IEnumerable<PendingRequest> requests) =>
+        [.. requests.OrderBy(pending => pending.Flow.Client?.ArrivedUs ?? 0)];
+
+    /// <summary>
+    /// Adds an attempt to an outbox. Retries can start in any order, so the write of a client that has left moves ahead of the
     /// writes that would overtake it.
     /// </summary>
     public static void Enqueue(List<Request> outbox, Request request)

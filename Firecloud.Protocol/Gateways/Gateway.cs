@@ -118,7 +118,7 @@ internal sealed class Gateway
     {
         foreach (var member in route.Adopt(configuration, _nowMs))
         {
-            foreach (var pending in _pending.Values.Where(p => p.Route == route && p.Target == member).ToArray())
+            foreach (var pending in DepartedWrites.Order(_pending.Values.Where(p => p.Route == route && p.Target == member)))
                 StartNextAttempt(pending, excludedMembers: []);
         }
     }
@@ -288,7 +288,7 @@ internal sealed class Gateway
     public void SetReachable(CellRoute route, MemberSet members, MemberSet suspected, MemberSet responding = default)
     {
         route.SetReachable(members, suspected, _nowMs);
-        foreach (var pending in _pending.Values.ToArray())
+        foreach (var pending in DepartedWrites.Order(_pending.Values))
         {
             var isInFlightOnRoute = pending.Route == route && pending.Target >= 0;
             if (isInFlightOnRoute && !(route.Responsive | responding).Contains(pending.Target))
@@ -316,7 +316,8 @@ internal sealed class Gateway
         _queue.OnTick(nowMs);
         _delayed.Release(nowMs);
         List<PendingRequest>? cacheWrites = null;
-        foreach (var pending in _pending.Values.ToArray())
+        var hasRetries = _pending.Values.Any(p => p.RetryAtMs <= nowMs);
+        foreach (var pending in hasRetries ? DepartedWrites.Order(_pending.Values) : [.. _pending.Values])
         {
             if (pending.DeadlineMs <= nowMs)
                 Abandon(pending, RefusalCode.TimedOut, FailureResults.DescribeTimeout(pending, Router));

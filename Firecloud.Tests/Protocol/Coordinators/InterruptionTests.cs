@@ -99,6 +99,19 @@ public class InterruptionTests
     }
 
     [Fact]
+    public void Writes_are_retried_in_the_order_of_their_arrival_when_the_owner_fails()
+    {
+        long[] arrivals = [(_nowMs - 30) * 1000, (_nowMs - 20) * 1000, (_nowMs - 10) * 1000];
+        foreach (var index in (int[])[2, 0, 1])
+            Submit(new Client(this) { ArrivedUs = arrivals[index] });
+        TakeRequests();
+
+        SetUsable([1, 2, 3]);
+
+        Assert.Equal(arrivals, TakeRequests().Select(request => request.Arrival!.ArrivedUs));
+    }
+
+    [Fact]
     public void Checked_attempt_replaces_a_queued_one_when_the_client_leaves_during_a_pause()
     {
         var client = new Client(this);
