@@ -58,6 +58,7 @@ internal sealed class RangeWorkload(Simulation simulation)
             IsReverse = _random.OneIn(2),
             WithValues = _random.OneIn(2),
             WithStatistics = true,
+            ReadsReservedKeys = simulation.Options.UsesLockKeys,
         };
         var shards = simulation.Options.Shards;
         if (_random.OneIn(4))

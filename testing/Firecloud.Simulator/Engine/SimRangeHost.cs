@@ -36,7 +36,8 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
     public void OnRequest(RangeRequest request, SimRangeScan scan)
     {
         request = (RangeRequest)simulation.Network.PassThroughCodec(request);
-        _reader.OnRequest(request, RangeScope.Unrestricted, new ReplyTarget(scan), new Flow($"reader {_reads++}"), node.ClockMs);
+        var scope = request.ReadsReservedKeys ? RangeScope.FromIntervals([LockNames.GetInterval([])]) : RangeScope.Unrestricted;
+        _reader.OnRequest(request, scope, new ReplyTarget(scan), new Flow($"reader {_reads++}"), node.ClockMs);
         Flush();
     }
 
