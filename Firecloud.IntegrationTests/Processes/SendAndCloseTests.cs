@@ -92,6 +92,34 @@ public sealed class SendAndCloseTests
         Assert.Equal("\"newest\"", await ExecuteAsync(laterNode, "GET", "state"));
     }
 
+    [Fact]
+    public async Task Write_behind_a_slow_script_does_not_replace_a_later_write_if_the_client_ends_with_QUIT()
+    {
+        const string Slow = "for i = 1, 200000 do redis.call('EXISTS', KEYS[1]) end return redis.call('INCR', KEYS[1])";
+        await using var cluster = await ProcessCluster.StartAsync(new ProcessClusterOptions { RespPorts = _ports });
+        await WarmUpAsync(node: 0);
+        await using (var client = await RespClient.ConnectAsync("127.0.0.1", _ports[0]))
+        {
+            string[][] commands =
+            [
+                ["EVAL", Slow, "1", "report"],
+                ["SET", "state", "abandoned"],
+                ["SET", "untouched", "kept"],
+            ];
+            foreach (var command in commands)
+            {
+                await client.SendAsync(RespClient.EncodeCommand(command), default);
+                await Task.Delay(TimeSpan.FromMilliseconds(30)); // The client waits in vain.
+            }
+            await client.SendAsync(RespClient.EncodeCommand(["QUIT"]), default);
+        }
+
+        Assert.Equal("+OK", await ExecuteAsync(node: 0, "SET", "state", "newest"));
+
+        await Polling.UntilAsync(async () => await ExecuteAsync(node: 0, "GET", "untouched") == "\"kept\"");
+        Assert.Equal("\"newest\"", await ExecuteAsync(node: 0, "GET", "state"));
+    }
+
     private static string[][] GetCommands(string prefix, int client)
     {
         var value = client.ToString(CultureInfo.InvariantCulture);

@@ -34,6 +34,7 @@ internal sealed class ClientPresence : IRemoteClient
     private long? _closedMs;
     private long? _acknowledgedBytes;
     private bool _isHalfClosed;
+    private bool _hasWaitedForEarlierInput;
 
     public ClientPresence(ConnectionContext connection, FirecloudNode node)
     {
@@ -74,6 +75,8 @@ internal sealed class ClientPresence : IRemoteClient
                 Volatile.Write(ref _arrivedUs, _presentUs);
                 return;
             }
+            // A QUIT or a command of another thread can directly precede the close of a client that has waited for long.
+            _hasWaitedForEarlierInput |= hasWaited && _presentUs > 0 && _closedMs - (_presentUs / 1000) >= MinWaitMs;
             var inputMs = nowMs - TcpProgress.GetInputAgeMs(_socket);
             Volatile.Write(ref _arrivedUs, Math.Max(_arrivedUs, inputMs * 1000));
             _presentUs = Math.Max(_presentUs, GetSentMs(inputMs, pause, outage) * 1000);
@@ -107,7 +110,7 @@ internal sealed class ClientPresence : IRemoteClient
             if (_closedMs is not { } closedMs)
                 return 0;
             var presentMs = _presentUs / 1000;
-            var hasGivenUp = !_isHalfClosed && closedMs - presentMs >= MinWaitMs;
+            var hasGivenUp = !_isHalfClosed && (_hasWaitedForEarlierInput || closedMs - presentMs >= MinWaitMs);
             // The write of a client that sends and closes competes with other writes like any other, until it is long overdue.
             return hasGivenUp || nowMs - presentMs >= Interruptions.ThresholdMs ? _presentUs : 0;
         }
