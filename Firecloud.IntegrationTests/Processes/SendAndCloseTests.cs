@@ -39,6 +39,11 @@ public sealed class SendAndCloseTests
             await Task.WhenAll(SendAndCloseAsync(node, $"sync{node}"), Task.Delay(Delay));
             SetSyncDelay(TimeSpan.Zero);
             await UntilStoredAsync($"sync{node}");
+
+            SetSyncDelay(DelayedDisks.Hung);
+            await Task.WhenAll(CountAndCloseAsync(node, $"hits{node}"), Task.Delay(Delay));
+            SetSyncDelay(TimeSpan.Zero);
+            await Polling.UntilAsync(async () => await ExecuteAsync(node, "GET", $"hits{node}") == $"\"{ClientsPerKey}\"");
         }
 
         void SetSyncDelay(TimeSpan delay)
@@ -152,6 +157,19 @@ public sealed class SendAndCloseTests
                 client.Socket.Shutdown(SocketShutdown.Send);
             }
             await Task.Delay(TimeSpan.FromMilliseconds(20)); // Separate connections have no order within a clock tick.
+        }
+    }
+
+    // A single command goes directly to the owner, whereas a pipeline waits for the earlier pipelines with its key.
+    private async Task CountAndCloseAsync(int node, string key)
+    {
+        for (var i = 0; i < ClientsPerKey; i++)
+        {
+            await using var client = await RespClient.ConnectAsync("127.0.0.1", _ports[node]);
+            var expire = i % 3 == 2 ? [] : RespClient.EncodeCommand(["EXPIRE", key, "999"]);
+            await client.SendAsync((byte[])[.. RespClient.EncodeCommand(["INCR", key]), .. expire], CancellationToken.None);
+            client.Socket.Shutdown(SocketShutdown.Send);
+            await Task.Delay(TimeSpan.FromMilliseconds(100)); // Separate connections have no order within a clock tick.
         }
     }
 

@@ -20,12 +20,27 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
     // Up to this many direct operations in sequence cost less than one transaction across cells.
     private const int MaxShortCommands = 3;
 
+    // A shorter wait is normal for a busy key, whose direct writes need not join the queue.
+    private const int MinDelayMs = 20;
+
     private readonly List<Entry> _large = []; // The unblocked large groups, in the order of their turns.
     private readonly Dictionary<(Key Key, UInt128 Cells), Entry> _lastByKey = [];
     private readonly Dictionary<CommandGroup, Entry> _running = [];
     private readonly List<Key> _keys = [];
     private readonly HashSet<Entry> _blockers = [];
     private long _lastSerial;
+
+    /// <summary>Gets a value indicating whether no group is running. It may be read without a lock, as a hint.</summary>
+    public bool IsIdle => _running.Count == 0;
+
+    /// <summary>Returns true if a group that uses a key, and only its cell, is waiting for a delayed group.</summary>
+    public bool IsHeldBack(Key key)
+    {
+        var cells = context.MultiCellMap is { } map ? UInt128.One << map.Locate(key).Cell : UInt128.Zero;
+        return _lastByKey.TryGetValue((key, cells), out var entry)
+            && entry.IsBlocked
+            && context.NowMs - entry.BlockerCreatedMs >= MinDelayMs;
+    }
 
     /// <summary>Adds a pipeline, and returns its group if the host must start it now.</summary>
     public CommandGroup? Add(Pipeline pipeline)
@@ -68,7 +83,11 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
         if (entry is null || entry.CommandCount + commands.Count > CommandGroup.MaxCommands)
         {
             _lastSerial++;
-            entry = new Entry(new CommandGroup(context, timeoutMs), _lastSerial, cells);
+            entry = new Entry(new CommandGroup(context, timeoutMs), _lastSerial, cells)
+            {
+                CreatedMs = pipeline.SubmittedMs,
+                BlockerCreatedMs = newest?.CreatedMs ?? pipeline.SubmittedMs,
+            };
             newest?.Next = entry;
         }
         Join(entry, pipeline);
@@ -162,6 +181,10 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
 
         // A bit mask of the cells that the group uses, indexed by cell ID modulo 128.
         public UInt128 Cells => cells;
+
+        public long CreatedMs { get; init; }
+
+        public long BlockerCreatedMs { get; init; }
 
         public List<Key> Keys { get; } = [];
 

@@ -52,6 +52,15 @@ internal sealed class GroupExecutor(ServerContext server)
             Enqueue(pipeline);
     }
 
+    /// <summary>Returns true if a direct write of a key would overtake a delayed pipeline of the same user.</summary>
+    public bool IsHeldBack(Key key, string user)
+    {
+        if (!_queuesByUser.TryGetValue(user, out var queue) || queue.IsIdle)
+            return false;
+        lock (queue)
+            return queue.IsHeldBack(key);
+    }
+
     private async Task EnqueueAfterAsync(Task backpressure, RespPipeline pipeline)
     {
         await backpressure;

@@ -87,6 +87,14 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     {
         if (_sampleCount > 0)
             _hotEdit ??= Server.HotCollections.BeginEdit(_sampledKey);
+        // A write that overtook the pipelines of clients that have closed their connections would stop them.
+        if (
+            _calls is [{ Command: null, Spec.UsesVersions: false, FirstRequest: { Operation.IsRead: false } write } call]
+            && Server.Groups.IsHeldBack(write.Key, client.Account.Flow.Principal)
+        )
+        {
+            call.Command = new PlannedCommand(call);
+        }
         if (!Order.IsLoneDirect(_calls) || _expectedBytes >= MemoryReservation.MinBytes)
             return _calls.Count == 0 ? default : new(RunInStepsAsync());
         var only = _calls[0];
