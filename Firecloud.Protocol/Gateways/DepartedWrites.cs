@@ -20,6 +20,10 @@ internal static class DepartedWrites
         return isChecked ? pending.Flow.Client!.GetDepartureUs(nowMs) : 0;
     }
 
+    /// <summary>Returns true if the client of a write left so long ago that the write must not run without a check.</summary>
+    public static bool IsOverdue(PendingRequest pending, long nowMs) =>
+        GetDepartureUs(pending, nowMs) is > 0 and var departureUs && nowMs - (departureUs / 1000) >= Interruptions.ThresholdMs;
+
     /// <summary>Returns the arrival of a request that writes or settles a key, or null if it does neither.</summary>
     public static WriteArrival? CreateArrival(PendingRequest pending, long nowMs)
     {

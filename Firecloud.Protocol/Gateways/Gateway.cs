@@ -373,7 +373,7 @@ internal sealed class Gateway
     {
         if (pending is not { Flow.Client: { } client, IsFenced: false, Operation: { IsRead: false, IsFence: false } })
             return false;
-        return client.MayHaveLeft() || (!SendsArrivals && DepartedWrites.GetDepartureUs(pending, _nowMs) > 0);
+        return client.MayHaveLeft() || (!SendsArrivals && DepartedWrites.IsOverdue(pending, _nowMs));
     }
 
     private void OnOvertaken(PendingRequest pending, int from, LaterWrite other)

@@ -76,13 +76,13 @@ public class InterruptionTests
     }
 
     [Fact]
-    public void Write_of_a_departed_client_is_refused_while_a_member_cannot_check_it()
+    public void Overdue_write_of_a_departed_client_is_refused_while_a_member_cannot_check_it()
     {
         _node.Gateway.SendsArrivals = false;
-        Submit(new Client(this));
+        Submit(new Client(this) { HasClosed = true });
         Assert.Null(Assert.Single(TakeRequests()).Arrival);
 
-        var call = Submit(new Client(this) { HasClosed = true });
+        var call = Submit(new Client(this) { HasClosed = true, ArrivedUs = (_nowMs - LongMs) * 1000 });
         Assert.Empty(TakeRequests());
         Assert.Equal(ResultKind.Refused, GatewayHarness.GetResult(call).Kind);
     }
