@@ -67,9 +67,7 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
     internal Operation ToPut()
     {
         var put = Operation.Put(Value) with { ValueKind = ValueKind };
-        return LeaseMs > 0 && ExpiresAt > 0
-            ? put.WithSlidingExpiryUntil(ExpiresAt, LeaseMs)
-            : put.WithExpiryOf(ExpiresAt, LeaseMs);
+        return put.WithDeadlineOf(ExpiresAt, LeaseMs);
     }
 
     /// <summary>Returns a copy of the record with a prefix prepended to its key name. The database is unchanged.</summary>

@@ -100,6 +100,20 @@ public sealed class RespResponseTests(ITestOutputHelper output)
     }
 
     [Fact]
+    public async Task Commands_that_copy_a_value_keep_its_sliding_deadline()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
+        await using var client = await cluster.ConnectAsync();
+        var deadline = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() + 100_000;
+        await cluster.RunAsync(0, "k", Operation.Put("1"u8.ToArray()).WithSlidingExpiryUntil(deadline, 3_600_000));
+
+        foreach (var command in (string[])["COPY k copy", "RENAME copy renamed", "MOVE renamed 1", "SELECT 1"])
+            Assert.DoesNotMatch("^-", await client.ExecuteAsync(command.Split(' ')));
+
+        Assert.Equal($":{deadline}", await client.ExecuteAsync("PEXPIRETIME", "renamed"));
+    }
+
+    [Fact]
     public async Task Commands_that_copy_or_modify_a_value_keep_its_sliding_expiration()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);

@@ -262,7 +262,7 @@ internal static class KeyCommands
             source,
             call.SubmitDependent(
                 name,
-                () => CreatePut(source.Result)?.WithExpiryOf(source.Result.ExpiresAt, source.Result.LeaseMs),
+                () => CreatePut(source.Result)?.WithDeadlineOf(source.Result.ExpiresAt, source.Result.LeaseMs),
                 database
             )
         );
