@@ -16,6 +16,9 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     /// <summary>The reason in the finding of an extra key that must not be deleted.</summary>
     public const string ForeignReason = "The key is not known to come from this source.";
 
+    /// <summary>The reason in the finding of a different key that must not be replaced.</summary>
+    public const string CollisionReason = "The target has a key of this name that is not known to come from this source.";
+
     // Up to this many keys are read from the target one by one, because a scan could take much longer.
     private const int MaxLookups = 10_000;
 
@@ -48,7 +51,10 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     /// <summary>Gets the number of extra keys that are never deleted, because they may belong to another application.</summary>
     public long ForeignKeys { get; private set; }
 
-    /// <summary>Gets the number of the other extra keys.</summary>
+    /// <summary>Gets the number of keys that would replace one that the earlier transfers have not copied.</summary>
+    public long CollidingKeys { get; private set; }
+
+    /// <summary>Gets the number of extra keys that are not foreign.</summary>
     public long DeletableKeys => Count(KeyStatus.Extra) - ForeignKeys;
 
     /// <summary>Gets the number of keys that the comparison has selected for writing.</summary>
@@ -234,6 +240,11 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
             Copied?.Add(key);
             _counts[(int)KeyStatus.Equal]++;
         }
+        else if (isInTarget && inSource?.IsLive(nowMs) == true && WouldReplaceForeignKey(key))
+        {
+            CollidingKeys++;
+            Report(KeyStatus.Different, key, CollisionReason);
+        }
         else if (inSource is { } summary && summary.IsLive(nowMs))
         {
             Copied?.Add(key);
@@ -247,12 +258,19 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         }
     }
 
+    // Libraries give the same names, such as queue:default, to the keys of different applications.
+    private bool WouldReplaceForeignKey(ReadOnlySpan<byte> key) =>
+        !target.KeepsExistingKeys && Copied is { HasHistory: true } && !Copied.Contains(key) && !HasDeletablePrefix(key.ToArray());
+
+    private bool HasDeletablePrefix(byte[] key) =>
+        DeletablePrefixes.Any(prefix => DatabaseKeys.TrimPrefix(key).StartsWith(prefix));
+
     private void ReportExtra(byte[] key)
     {
         var isCopy = Copied?.Contains(key) == true;
         if (isCopy)
             Copied!.Add(key);
-        var isDeletable = isCopy || DeletablePrefixes.Any(prefix => DatabaseKeys.TrimPrefix(key).StartsWith(prefix));
+        var isDeletable = isCopy || HasDeletablePrefix(key);
         if (isDeletable)
             _extraKeys.Write(key);
         else

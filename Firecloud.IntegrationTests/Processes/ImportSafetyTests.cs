@@ -58,6 +58,25 @@ public sealed class ImportSafetyTests : IAsyncLifetime, IDisposable
     }
 
     [ConditionalFact(Needs.Redis)]
+    public async Task Cut_over_does_not_replace_a_key_of_another_application_with_the_same_name()
+    {
+        await using var server = await RealRedis.StartAsync();
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        var url = $"redis://127.0.0.1:{server.Port}";
+        await SendAsync(redis, "SET shop:1 a");
+        await SendAsync(_firecloud, "RPUSH queue:default blog1 blog2");
+        await RunAsync(0, "import", url);
+        await SendAsync(redis, "RPUSH queue:default shop");
+        string[] import = ["import", url, "--overwrite", "--delete-extra"];
+
+        Assert.Matches("(?s)different\tqueue:default.*--delete-foreign", await RunAsync(3, import));
+        Assert.Equal(":2", await _firecloud.ExecuteAsync("LLEN", "queue:default"));
+
+        await RunAsync(0, [.. import, "--delete-foreign", "queue:"]);
+        Assert.Equal(":1", await _firecloud.ExecuteAsync("LLEN", "queue:default"));
+    }
+
+    [ConditionalFact(Needs.Redis)]
     public async Task Import_from_another_server_deletes_only_the_prefix_that_the_operator_names()
     {
         await using var first = await RealRedis.StartAsync();

@@ -109,6 +109,7 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
             var needsConsent =
                 status == KeyStatus.Unsupported
                 || (status == KeyStatus.Different && !policy.Overwrites)
+                || reason == Transfer.CollisionReason
                 || (isForeign && IsOriginInDoubt(transfer));
             if (policy.Verifies || needsConsent || (policy.IsDryRun && status != policy.Unlisted))
                 Printer.PrintFinding(json, GetName(status), key, reason);
@@ -124,6 +125,10 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
             yield return $"{Printer.FormatCount(unaccepted, "key")} cannot be copied. To accept that, add --skip-unsupported.";
         if (different > 0 && !policy.Overwrites && !policy.KeepsDifferentKeys)
             yield return $"{Printer.FormatCount(different, "key")} would be replaced. To accept that, add --overwrite.";
+        if (transfer.CollidingKeys > 0)
+            yield return $"{Printer.FormatCount(transfer.CollidingKeys, "key")} in the target may belong to another application. "
+                + "To replace them, and to delete the other foreign keys with their prefix, add --delete-extra --delete-foreign "
+                + "PREFIX.";
         if (policy.DeletesExtraKeys && transfer.DeletableKeys > 0 && different + equal + missing == 0)
             yield return "The source has no keys to copy, so --delete-extra would delete all keys. Check the source.";
         if (IsOriginInDoubt(transfer))
