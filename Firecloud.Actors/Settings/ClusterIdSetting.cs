@@ -31,7 +31,7 @@ internal static class ClusterIdSetting
 
     /// <summary>Returns the path if the setting's value has the form <c>file:path</c>, and otherwise an empty string.</summary>
     public static string GetFile(string? value) =>
-        value?.StartsWith(FilePrefix, StringComparison.Ordinal) == true ? value[FilePrefix.Length..] : "";
+        value?.StartsWith(FilePrefix, StringComparison.Ordinal) == true ? value[FilePrefix.Length..].Trim() : "";
 
     /// <summary>Returns an error if the configured cluster ID conflicts with the node's state, and otherwise null.</summary>
     /// <param name="declared">The configured cluster ID, or 0 if the setting is empty.</param>

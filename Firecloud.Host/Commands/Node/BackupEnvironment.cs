@@ -9,6 +9,8 @@ internal static class BackupEnvironment
 {
     public const string FileName = "backup-environment";
 
+    private static readonly string[] Backends = ["s3:", "rest:", "sftp:", "azure:", "gs:", "b2:", "swift:", "rclone:", "local:"];
+
     /// <summary>Returns the content of the file, with a new password for the repository.</summary>
     /// <param name="members">The nodes that the backup contacts first.</param>
     /// <param name="repository">The restic repository.</param>
@@ -16,6 +18,11 @@ internal static class BackupEnvironment
     /// <exception cref="ConfigurationException">A variable is not set, or its value cannot be written to the file.</exception>
     public static string Generate(IEnumerable<Member> members, string repository, IEnumerable<string> copiedVariables)
     {
+        // restic takes any other text for a path relative to the working directory, or rejects it only at the first backup.
+        if (!Path.IsPathRooted(repository) && !Backends.Any(backend => repository.StartsWith(backend, StringComparison.Ordinal)))
+            throw new ConfigurationException(
+                $"--backup-repository must be an absolute path, or start with one of: {string.Join(' ', Backends)}"
+            );
         var variables = new Dictionary<string, string>
         {
             ["FIRECLOUD_NODES"] = string.Join(',', members),

@@ -44,6 +44,8 @@ internal sealed partial record InitialUser(string Name, string Entry, string? Pa
                 throw Invalid($"the name {name} is reserved or appears twice. Choose another name.");
             var user = WithPassword(name, words.ElementAtOrDefault(1) ?? "write", Secrets.Generate());
             UserSettings.Parse(user.Entry, Invalid);
+            if (user.Entry.Split(' ').Skip(3).Any(prefix => prefix is "status" or "read" or "write" or "admin"))
+                throw Invalid("name only one access level. The right to write includes the right to read.");
             users.Add(user);
 
             ConfigurationException Invalid(string reason) => new($"--user \"{description}\": {reason}");
