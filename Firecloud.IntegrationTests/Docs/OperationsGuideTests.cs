@@ -32,7 +32,7 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
             page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## In containers", StringComparison.Ordinal)
         ];
         var blocks = CodeBlock().Matches(steps).Select(m => RedirectOutput(m.Groups[1].Value)).ToList();
-        Assert.Equal(8, blocks.Count);
+        Assert.Equal(9, blocks.Count);
         var verifyCommands = blocks[4].Split('\n');
         var status = Assert.Single(verifyCommands, l => l.EndsWith(" status", StringComparison.Ordinal));
 
@@ -49,13 +49,14 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
             {verifyCommands[0]}
             for i in $(seq 60); do {status} --timeout 1000 > /dev/null && break; sleep 0.5; done
             {string.Join('\n', verifyCommands[1..])}
-            {blocks[5].Replace(
+            {blocks[5]}
+            {blocks[6].Replace(
                 "restic init",
                 $"restic init && chown -R firecloud-backup {LocalRepository}",
                 StringComparison.Ordinal
             )}
-            echo "Through Redis: $({blocks[6]})"
-            renew_certificates() ({blocks[7]})
+            echo "Through Redis: $({blocks[7]})"
+            renew_certificates() ({blocks[8]})
             {RedirectOutput(await File.ReadAllTextAsync(Path.Combine(scripts, "rotate-under-load.sh")))}
             """
         );
@@ -63,6 +64,7 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
         var printed = AssertSucceeded(await DotnetSdk.RunAsync(Command.Program("env", "-C", Command.Root, machines, script)));
         Assert.Matches(@"10\.0\.0\.1:8808 +voting, serving +5 \(quorum: 3\)", printed);
         Assert.Contains("done\nhello\n", printed, StringComparison.Ordinal);
+        Assert.NotEmpty(await File.ReadAllTextAsync(Path.Combine(_directory, "cluster", "10.0.0.4", "cluster-id")));
         Assert.Matches(@"snapshot \w+ saved", printed);
         Assert.Contains("Through Redis: PONG\n", printed, StringComparison.Ordinal);
         Assert.EndsWith("After the rotations: hello\n", printed, StringComparison.Ordinal);
