@@ -8,8 +8,8 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Delays the writes of clients that send a command and close their connection. As in Redis, all of them must take effect, unless a
-/// later write of their key has run first.
+/// Delays the writes of clients that send a command and close their connection. As in Redis, all of them must take effect, unless
+/// a later write of their key has run first.
 /// </summary>
 [Trait("Category", "Extended")]
 public sealed class SendAndCloseTests

@@ -253,11 +253,9 @@ internal record Operation
             IsLease = leaseMs != 0,
         };
 
-    /// <summary>Like <see cref="WithExpiryOf"/>, but a sliding expiration of a plain put keeps its deadline.</summary>
+    /// <summary>Like <see cref="WithExpiryOf"/>, but a sliding expiration keeps its deadline.</summary>
     internal Operation WithDeadlineOf(long expiresAt, long leaseMs) =>
-        Kind == OperationKind.Put && leaseMs > 0 && expiresAt > 0
-            ? WithSlidingExpiryUntil(expiresAt, leaseMs)
-            : WithExpiryOf(expiresAt, leaseMs);
+        leaseMs > 0 && expiresAt > 0 ? WithSlidingExpiryUntil(expiresAt, leaseMs) : WithExpiryOf(expiresAt, leaseMs);
 
     /// <summary>Returns a copy of this put or update that sets a sliding expiration, which ends at the given time.</summary>
     /// <param name="expiresAt">The time at which the value expires unless it is used, in Unix milliseconds.</param>
