@@ -260,7 +260,10 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
 
     // Libraries give the same names, such as queue:default, to the keys of different applications.
     private bool WouldReplaceForeignKey(ReadOnlySpan<byte> key) =>
-        !target.KeepsExistingKeys && Copied is { HasHistory: true } && !Copied.Contains(key) && !HasDeletablePrefix(key.ToArray());
+        !target.KeepsExistingKeys
+        && Copied is { HasHistory: true }
+        && !Copied.Contains(key)
+        && !HasDeletablePrefix(key.ToArray());
 
     private bool HasDeletablePrefix(byte[] key) =>
         DeletablePrefixes.Any(prefix => DatabaseKeys.TrimPrefix(key).StartsWith(prefix));
