@@ -74,6 +74,8 @@ internal static class CommandLine
             else if (argument is not ['-', not (>= '0' and <= '9'), ..])
             {
                 // The argument is not an option. A lone "-" and negative numbers are operands, although they start with a dash.
+                if (operands.Count > 0 && i >= 2)
+                    CheckNotSecondValue(command, option: args[i - 2], argument);
                 operands.Add(argument);
                 CheckNotMistypedCommand(command, operands);
             }
@@ -119,6 +121,17 @@ internal static class CommandLine
                 CheckInteger(operand.Name, operand.ValueType, operands[n]);
         }
         return operands.Count == 0 ? [.. path, .. options] : [.. path, .. options, EndOfOptions, .. operands];
+    }
+
+    // In "init DIR a b c --user shop read", the last word would silently become a fourth machine.
+    private static void CheckNotSecondValue(Command command, string option, string operand)
+    {
+        var isRepeatable = command.Options.Any(o => o.Name == option && o.ValueType.IsArray);
+        if (isRepeatable && command.Name is "init" or "new-certificate")
+            throw new BadInputException(
+                $"{option} takes one value, but '{operand}' follows it. Repeat the option, enclose a value with spaces in quotes, "
+                    + "and list the machines before the options."
+            );
     }
 
     // An option can precede its command, so it is also looked up in all subcommands. Any match will do, because options with the

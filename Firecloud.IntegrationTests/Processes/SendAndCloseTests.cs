@@ -114,7 +114,7 @@ public sealed class SendAndCloseTests
             foreach (var command in commands)
             {
                 await client.SendAsync(RespClient.EncodeCommand(command), default);
-                await Task.Delay(TimeSpan.FromMilliseconds(30)); // The client waits in vain.
+                await Task.Delay(TimeSpan.FromMilliseconds(30)); // The client waits for a response.
             }
             await client.SendAsync(RespClient.EncodeCommand(["QUIT"]), default);
         }

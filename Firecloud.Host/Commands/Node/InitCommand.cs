@@ -111,7 +111,6 @@ internal static class InitCommand
     private static ClusterPlan CreatePlan(ParseResult parseResult, string root)
     {
         var machines = parseResult.GetValue(MachinesArgument)!;
-        RejectMachineAfterList(parseResult);
         var members = MachineAddresses.Parse(machines);
         var repository = parseResult.GetValue(BackupRepositoryOption);
         var variables = parseResult.GetValue(BackupVariablesOption) ?? [];
@@ -130,22 +129,6 @@ internal static class InitCommand
             TlsNames = NewCertificateCommand.GetNames(parseResult),
             BackupVariables = repository is null ? null : BackupEnvironment.Generate(members, repository, variables),
         };
-    }
-
-    // In "a b c --user shop read", the last word would silently become a fourth machine.
-    private static void RejectMachineAfterList(ParseResult parseResult)
-    {
-        string[] lists = [UsersOption.Name, NewCertificateCommand.NamesOption.Name, BackupVariablesOption.Name];
-        var tokens = parseResult.Tokens;
-        var machines = parseResult.GetResult(MachinesArgument)!.Tokens;
-        for (var i = 2; i < tokens.Count; i++)
-        {
-            if (lists.Contains(tokens[i - 2].Value) && machines.Any(machine => ReferenceEquals(machine, tokens[i])))
-                throw new ConfigurationException(
-                    $"{tokens[i - 2].Value} takes one value, but '{tokens[i].Value}' follows it. Repeat the option, enclose a "
-                        + "value with spaces in quotes, and list the machines before the options."
-                );
-        }
     }
 
     private static string?[] ParseZones(string? list, int machines)
