@@ -1,6 +1,6 @@
-// The history tells an owner whether a key has been written or settled since a client left. Its times are estimates that are never
-// too early, so a gap in the history can stop a write needlessly, but never lets it undo a later one. See "Overtaken writes" in
-// docs/internals/protocol.md.
+// The history tells an owner whether a key has been written or settled since a client left. Its times are estimates that are
+// never too early, so a gap in the history can stop a write needlessly, but never lets it undo a later one. See "Overtaken writes"
+// in docs/internals/protocol.md.
 using System.Numerics;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

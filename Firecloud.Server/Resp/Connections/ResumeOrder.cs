@@ -96,7 +96,7 @@ internal sealed class ResumeOrder
             return _closed.TryDequeue(out var turn, out _) ? turn : null;
     }
 
-    /// <summary>The place of one batch in the order. Its connection waits for the start, and signals the other two stages.</summary>
+    /// <summary>The place of one batch in the order. Its connection waits for the start, and signals the other stages.</summary>
     internal sealed class Turn(TaskCompletionSource start)
     {
         public TaskCompletionSource Start => start;
