@@ -20,7 +20,6 @@ internal sealed class CellWatch : IDisposable
     private readonly StallMonitor _monitor;
     private readonly CancellationTokenSource _stop;
     private readonly Queue<Key[]> _batches = [];
-    private readonly Dictionary<Key, int> _expirations = []; // The skipped expirations of the keys in _batches.
     private Task<(WatchResponse Response, long ArrivedMs)>? _request;
     private Task<List<(Key Key, OperationResult Result)>>? _read;
     private WatchEvent? _heldBack; // The latest event, withheld because a response's final event must carry the resume token.
@@ -77,11 +76,7 @@ internal sealed class CellWatch : IDisposable
             OnResponse(response, coverage, events, arrivedMs);
         }
         foreach (var (key, result) in read is null ? [] : await read.ConfigureAwait(false))
-        {
-            _reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, nowMs);
-            _expirations.Remove(key, out var expirations);
-            events.Add(WatchReads.CreateEvent(key, result) with { SkippedExpirations = expirations });
-        }
+            events.Add(WatchReads.CreateEvent(key, result) with { SkippedExpirations = _reader.OnRead(key, result, nowMs) });
         if (_batches.Count == 0)
             AttachToken(coverage, events);
         else if (events.Count > 0)
@@ -102,7 +97,6 @@ internal sealed class CellWatch : IDisposable
         _heldBack = null;
         _token = null;
         _batches.Clear();
-        _expirations.Clear();
         if (_reader.NextRequest.Token is { } token)
             coverage.SetToken(Cell, token);
     }
@@ -133,11 +127,8 @@ internal sealed class CellWatch : IDisposable
         if (response.States.Count == 0 && !coverage.IsConfirmed(Cell))
             _nodes.RefreshMap();
         events.AddRange(changes.Where(change => IsInScope(change.Key)).Select(WatchReads.CreateEvent));
-        foreach (var batch in keysToRead.Where(IsInScope).Chunk(_options.ReadBatchSize))
+        foreach (var batch in keysToRead.Distinct().Where(IsInScope).Chunk(_options.ReadBatchSize))
             _batches.Enqueue(batch);
-        _expirations.Clear();
-        foreach (var state in response.States.Where(state => state.SkippedExpirations > 0).Except(changes))
-            _expirations[state.Key] = _expirations.GetValueOrDefault(state.Key) + state.SkippedExpirations;
         _token = response.Token;
 
         bool IsInScope(Key key) => _options.Scope?.Contains(key) != false;

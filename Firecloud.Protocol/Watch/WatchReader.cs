@@ -19,6 +19,9 @@ internal sealed class WatchReader(WatchRequest initialRequest)
     private const long RaceWindowMs = 5000;
 
     private readonly Dictionary<Key, (RecordVersion Version, long AtMs)> _recentReads = [];
+
+    // The expirations that the node has reported, less those that the watcher has. A read of the watcher can make it negative.
+    private readonly Dictionary<Key, int> _unreportedExpirations = [];
     private long? _listedMs;
 
     /// <summary>Gets the next request, which the caller sends after it has read all keys required by the last response.</summary>
@@ -51,6 +54,8 @@ internal sealed class WatchReader(WatchRequest initialRequest)
         };
         foreach (var (key, _) in _recentReads.Where(r => nowMs - r.Value.AtMs > RaceWindowMs).ToArray())
             _recentReads.Remove(key);
+        foreach (var (key, _) in _unreportedExpirations.Where(u => u.Value > 0 || !_recentReads.ContainsKey(u.Key)).ToArray())
+            _unreportedExpirations.Remove(key);
         var changes = new List<WatchedState>();
         var keysToRead = new List<Key>(response.Missed ?? []);
         foreach (var state in response.States)
@@ -58,14 +63,15 @@ internal sealed class WatchReader(WatchRequest initialRequest)
             var wasRead = _recentReads.TryGetValue(state.Key, out var read);
             var isComparable = wasRead && !state.Version.IsNone && !read.Version.IsNone;
             var isOutdated = isComparable && state.Version <= read.Version;
-            // The expirations of an outdated state are reported with the key's current state.
-            if (isOutdated && state.SkippedExpirations == 0)
+            // The expirations of a state that is outdated or read again are reported with the key's current state.
+            var unreported = AddExpirations(state.Key, state.SkippedExpirations + (state.HasExpired ? 1 : 0));
+            if (isOutdated && unreported <= 0)
                 continue;
             var mayBeStale = isOutdated || (!isComparable && (wasRead || nowMs - _listedMs <= RaceWindowMs));
             if (mayBeStale || (state.Exists && state.Value is null && needsValue?.Invoke(state.Key) != false))
                 keysToRead.Add(state.Key);
             else
-                changes.Add(state);
+                changes.Add(state with { SkippedExpirations = TakeSkippedExpirations(state.Key, state.HasExpired) });
         }
         return (changes, keysToRead);
     }
@@ -77,9 +83,30 @@ internal sealed class WatchReader(WatchRequest initialRequest)
         _recentReads.Clear();
     }
 
-    /// <summary>Records that the caller has read a key.</summary>
+    /// <summary>Records that the caller has read a key, and will report the result.</summary>
     /// <param name="key">The key that was read.</param>
-    /// <param name="version">The version of the value, or of the write that deleted the value.</param>
+    /// <param name="result">The result of the read.</param>
     /// <param name="nowMs">The time of the read on a monotonic clock, in milliseconds.</param>
-    public void OnRead(Key key, RecordVersion version, long nowMs) => _recentReads[key] = (version, nowMs);
+    /// <returns>The number of expirations that the caller must report before the result.</returns>
+    public int OnRead(Key key, in OperationResult result, long nowMs)
+    {
+        _recentReads[key] = (result.Value is null ? result.Chosen : result.Version, nowMs);
+        return TakeSkippedExpirations(key, result.HasExpired);
+    }
+
+    private int TakeSkippedExpirations(Key key, bool reportsExpiration)
+    {
+        var skipped = Math.Max(0, AddExpirations(key, reportsExpiration ? -1 : 0));
+        AddExpirations(key, -skipped);
+        return skipped;
+    }
+
+    private int AddExpirations(Key key, int count)
+    {
+        _unreportedExpirations.Remove(key, out var total);
+        total += count;
+        if (total != 0)
+            _unreportedExpirations[key] = total;
+        return total;
+    }
 }

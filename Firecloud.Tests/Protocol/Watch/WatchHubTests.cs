@@ -336,13 +336,45 @@ public sealed class WatchHubTests
     public void WatchReader_rereads_a_key_when_a_change_event_contradicts_a_read_that_found_no_value()
     {
         var reader = new WatchReader(new WatchRequest([], 0, 0, null));
-        reader.OnRead(Key, RecordVersion.None, 0);
+        reader.OnRead(Key, OperationResult.Applied, 0);
         var (events, toRead) = reader.ProcessResponse(
             new WatchResponse(1, 1, null, false, null, [new WatchedState(Key, Version(4), true, [], 0)]),
             1
         );
         Assert.Empty(events);
         Assert.Equal([Key], toRead);
+    }
+
+    [Theory]
+    [InlineData(true, 1)]
+    [InlineData(false, 0)]
+    public void WatchReader_reports_an_expiration_once_if_it_reads_the_key_again(bool isRecreated, int skipped)
+    {
+        var reader = new WatchReader(new WatchRequest([], 0, 0, null));
+        reader.OnListed(0);
+        var tombstone = new WatchedState(Key, Version(4), false, null, 0) { HasExpired = true };
+        Assert.Equal([Key], reader.ProcessResponse(new WatchResponse(1, 1, null, false, null, [tombstone]), 1).KeysToRead);
+
+        var read = isRecreated
+            ? OperationResult.Applied with { Value = [1], Version = Version(5) }
+            : OperationResult.Applied with { Chosen = Version(4), HasExpired = true };
+        Assert.Equal(skipped, reader.OnRead(Key, read, 2));
+    }
+
+    [Theory]
+    [InlineData(true, 1)]
+    [InlineData(false, 0)]
+    public void WatchReader_reports_an_expiration_once_if_its_own_read_was_ahead(bool isRecreated, int reads)
+    {
+        var reader = new WatchReader(new WatchRequest([], 0, 0, null));
+        var read = isRecreated
+            ? OperationResult.Applied with { Value = [1], Version = Version(5) }
+            : OperationResult.Applied with { Chosen = Version(4), HasExpired = true };
+        reader.OnRead(Key, read, 0);
+
+        var tombstone = new WatchedState(Key, Version(4), false, null, 0) { HasExpired = true };
+        var (events, toRead) = reader.ProcessResponse(new WatchResponse(1, 1, null, false, null, [tombstone]), 1);
+        Assert.Equal((0, reads), (events.Count, toRead.Count));
     }
 
     [Fact]

@@ -143,7 +143,7 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
             follower.KeysToRead = null;
             foreach (var (key, result) in results)
             {
-                follower.Reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, NowMs);
+                follower.Reader.OnRead(key, result, NowMs);
                 Deliver(key, result.Version, result.Value);
             }
             if (response.Token is { } token)

@@ -87,10 +87,10 @@ internal sealed class SimWatcher(Simulation simulation)
         simulation.Invariants?.OnMessageSent(watchResponse);
         var (changes, toRead) = _reader.ProcessResponse(watchResponse, simulation.NowMs);
         foreach (var state in changes)
+        {
             RecordState(state.Key, state.Version, state.Value);
-        foreach (var state in watchResponse.States)
-            _expirations[state.Key] =
-                _expirations.GetValueOrDefault(state.Key) + state.SkippedExpirations + (state.HasExpired ? 1 : 0);
+            CountExpirations(state.Key, state.SkippedExpirations, state.HasExpired);
+        }
         _isListing = WatchReader.RequiresFullRead(watchResponse);
         if (_isListing)
         {
@@ -151,10 +151,13 @@ internal sealed class SimWatcher(Simulation simulation)
         var version = result.Value is null ? result.Chosen : result.Version;
         RecordState(key, version, result.Value);
         if (!_isListing)
-            _reader.OnRead(key, version, simulation.NowMs);
+            CountExpirations(key, _reader.OnRead(key, result, simulation.NowMs), result.HasExpired);
         else if (_toRead.Count == 0)
             _reader.OnListed(simulation.NowMs);
     }
+
+    private void CountExpirations(Key key, int skipped, bool hasExpired) =>
+        _expirations[key] = _expirations.GetValueOrDefault(key) + skipped + (hasExpired ? 1 : 0);
 
     private void RecordState(Key key, RecordVersion version, byte[]? value)
     {
