@@ -112,6 +112,15 @@ internal sealed class HealthMonitor(HealthLimits limits)
         var hasRecovered = nowMs - _lastSymptomMs >= (Problem.IsSlow() ? _recoveryMs : MinRecoveryMs);
         if (symptom == Problem || isConfirmed || hasRecovered)
             SetProblem(symptom, description, nowMs);
+        else if (Problem == HealthProblem.StalledDisk)
+            OnStallEnded(nowMs);
+    }
+
+    // The member stays demoted, but its votes count again. A stall of shared storage would otherwise outlast itself.
+    private void OnStallEnded(long nowMs)
+    {
+        _slowDiskMs = ConfirmationMs;
+        SetProblem(HealthProblem.SlowDisk, "The node's disk is slow: it has just been stalled.", nowMs);
     }
 
     private void SetProblem(HealthProblem problem, string? description, long nowMs)

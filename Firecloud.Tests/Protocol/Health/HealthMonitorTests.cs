@@ -30,6 +30,15 @@ public sealed class HealthMonitorTests
     }
 
     [Fact]
+    public void Disk_that_returns_from_a_stall_counts_only_as_slow()
+    {
+        Run(Healthy with { IsDiskStalled = true }, 3000);
+        Assert.Equal(HealthProblem.SlowDisk, Run(Healthy, TickMs));
+        Assert.Equal(HealthProblem.SlowDisk, Run(Healthy, HealthMonitor.MinRecoveryMs - 1000));
+        Assert.Equal(HealthProblem.None, Run(Healthy, 2000));
+    }
+
+    [Fact]
     public void Monitor_ignores_short_problems()
     {
         for (var i = 0; i < 10; i++)
