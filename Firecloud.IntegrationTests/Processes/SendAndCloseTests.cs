@@ -72,23 +72,91 @@ public sealed class SendAndCloseTests
     }
 
     [Theory]
-    [InlineData(0)]
-    [InlineData(1)]
-    public async Task Write_behind_a_slow_script_does_not_replace_a_later_write(int laterNode)
+    [InlineData(0, 0, 300)]
+    [InlineData(0, 0, 900)]
+    [InlineData(2, 2, 900)]
+    [InlineData(0, 2, 900)]
+    public async Task Pause_loses_only_the_writes_that_another_node_has_replaced(int paused, int node, int pauseMs)
+    {
+        (string Delayed, string Later, string Read, string Expected)[] cases =
+        [
+            ("INCR #", "INCR #", "GET #", "\"2\""),
+            ("RPUSH # a", "RPUSH # b", "LLEN #", ":2"),
+            ("RPUSH # a", "LPOP # 0", "LLEN #", ":1"),
+            ("XADD # * f a", "XADD # * f b", "XLEN #", ":2"),
+            ("HINCRBY # f 1", "HINCRBY # f 1", "HGET # f", "\"2\""),
+            ("HSET # a 1", "HSET # b 1", "HLEN #", ":2"),
+            ("SADD # a b", "SADD # a c", "SCARD #", ":3"),
+            ("ZADD # 1 a", "ZADD # 1 b", "ZCARD #", ":2"),
+            ("MULTI;INCR #;EXPIRE # 99;EXEC", "INCR #", "GET #", "\"2\""),
+            ("SET # old", "SET # new", "GET #", "\"new\""),
+            ("INCR #", "SET # 5", "GET #", "\"5\""),
+            ("RPUSH # a", "DEL #", "LLEN #", ":0"),
+            ("HSET # f old", "HSET # f new", "HGET # f", "\"new\""),
+            ("SADD # a", "SREM # a", "SCARD #", ":0"),
+        ];
+        await using var cluster = await ProcessCluster.StartAsync(new ProcessClusterOptions { RespPorts = _ports });
+        await SendAllAsync("warm");
+        await WarmUpAsync(node);
+
+        await ServerProcess.PauseAsync([cluster.Node(paused)], pause: true);
+        await Task.WhenAll(SendAllAsync("key"), Task.Delay(pauseMs));
+        await ServerProcess.PauseAsync([cluster.Node(paused)], pause: false);
+
+        await Polling.UntilAsync(async () => await ExecuteAsync(node, "GET", "key:last") == "\"1\"");
+        await UntilEqualAsync(
+            string.Join(' ', cases.Select(each => each.Expected)),
+            [.. cases.Select((each, i) => Parse(each.Read, $"key{i}")[0])]
+        );
+
+        async Task SendAllAsync(string prefix)
+        {
+            for (var i = 0; i < cases.Length; i++)
+                await SendOnceAsync(node, Parse(cases[i].Delayed, $"{prefix}{i}"));
+            await SendOnceAsync(
+                node,
+                [
+                    ["SET", $"{prefix}:last", "1"],
+                ]
+            );
+            await Task.Delay(TimeSpan.FromMilliseconds(50)); // The clocks of two nodes cannot order closer arrivals.
+            var responses = cases.Select((each, i) => ExecuteAsync(node: 1, Parse(each.Later, $"{prefix}{i}")[0]));
+            Assert.All(await Task.WhenAll(responses), response => Assert.DoesNotMatch("^-", response));
+        }
+
+        static string[][] Parse(string commands, string key) =>
+            [.. commands.Replace("#", key, StringComparison.Ordinal).Split(';').Select(command => command.Split(' '))];
+    }
+
+    [Theory]
+    [InlineData(0, false)]
+    [InlineData(1, false)]
+    [InlineData(0, true)]
+    public async Task Write_behind_a_slow_script_does_not_replace_a_later_write(int laterNode, bool endsWithQuit)
     {
         const string Slow = "for i = 1, 200000 do redis.call('EXISTS', KEYS[1]) end return redis.call('INCR', KEYS[1])";
+        string[][] commands =
+        [
+            ["EVAL", Slow, "1", "report"],
+            ["SET", "state", "abandoned"],
+            ["SET", "untouched", "kept"],
+        ];
         await using var cluster = await ProcessCluster.StartAsync(new ProcessClusterOptions { RespPorts = _ports });
         await WarmUpAsync(laterNode);
         await using (var client = await RespClient.ConnectAsync("127.0.0.1", _ports[0]))
         {
-            string[][] pipeline =
-            [
-                ["EVAL", Slow, "1", "report"],
-                ["SET", "state", "abandoned"],
-                ["SET", "untouched", "kept"],
-            ];
-            await client.SendAsync(pipeline.SelectMany(command => RespClient.EncodeCommand(command)).ToArray(), default);
-            await Task.Delay(TimeSpan.FromMilliseconds(50)); // The client's timeout.
+            foreach (var pipeline in commands.Chunk(endsWithQuit ? 1 : commands.Length))
+            {
+                await client.SendAsync(Encode(pipeline), default);
+                await Task.Delay(TimeSpan.FromMilliseconds(40)); // The client waits for a response.
+            }
+            if (endsWithQuit)
+                await client.SendAsync(
+                    Encode([
+                        ["QUIT"],
+                    ]),
+                    default
+                );
         }
 
         Assert.Equal("+OK", await ExecuteAsync(laterNode, "SET", "state", "newest"));
@@ -97,33 +165,7 @@ public sealed class SendAndCloseTests
         Assert.Equal("\"newest\"", await ExecuteAsync(laterNode, "GET", "state"));
     }
 
-    [Fact]
-    public async Task Write_behind_a_slow_script_does_not_replace_a_later_write_if_the_client_ends_with_QUIT()
-    {
-        const string Slow = "for i = 1, 200000 do redis.call('EXISTS', KEYS[1]) end return redis.call('INCR', KEYS[1])";
-        await using var cluster = await ProcessCluster.StartAsync(new ProcessClusterOptions { RespPorts = _ports });
-        await WarmUpAsync(node: 0);
-        await using (var client = await RespClient.ConnectAsync("127.0.0.1", _ports[0]))
-        {
-            string[][] commands =
-            [
-                ["EVAL", Slow, "1", "report"],
-                ["SET", "state", "abandoned"],
-                ["SET", "untouched", "kept"],
-            ];
-            foreach (var command in commands)
-            {
-                await client.SendAsync(RespClient.EncodeCommand(command), default);
-                await Task.Delay(TimeSpan.FromMilliseconds(30)); // The client waits for a response.
-            }
-            await client.SendAsync(RespClient.EncodeCommand(["QUIT"]), default);
-        }
-
-        Assert.Equal("+OK", await ExecuteAsync(node: 0, "SET", "state", "newest"));
-
-        await Polling.UntilAsync(async () => await ExecuteAsync(node: 0, "GET", "untouched") == "\"kept\"");
-        Assert.Equal("\"newest\"", await ExecuteAsync(node: 0, "GET", "state"));
-    }
+    private static byte[] Encode(string[][] commands) => [.. commands.SelectMany(command => RespClient.EncodeCommand(command))];
 
     private static string[][] GetCommands(string prefix, int client)
     {
@@ -151,11 +193,7 @@ public sealed class SendAndCloseTests
         for (var i = 0; i < ClientsPerKey; i++)
         {
             foreach (var command in GetCommands(prefix, i))
-            {
-                await using var client = await RespClient.ConnectAsync("127.0.0.1", _ports[node]);
-                await client.SendAsync(RespClient.EncodeCommand(command), CancellationToken.None);
-                client.Socket.Shutdown(SocketShutdown.Send);
-            }
+                await SendOnceAsync(node, command);
             await Task.Delay(TimeSpan.FromMilliseconds(20)); // Separate connections have no order within a clock tick.
         }
     }
@@ -165,15 +203,20 @@ public sealed class SendAndCloseTests
     {
         for (var i = 0; i < ClientsPerKey; i++)
         {
-            await using var client = await RespClient.ConnectAsync("127.0.0.1", _ports[node]);
-            var expire = i % 3 == 2 ? [] : RespClient.EncodeCommand(["EXPIRE", key, "999"]);
-            await client.SendAsync((byte[])[.. RespClient.EncodeCommand(["INCR", key]), .. expire], CancellationToken.None);
-            client.Socket.Shutdown(SocketShutdown.Send);
+            string[] increment = ["INCR", key];
+            await SendOnceAsync(node, i % 3 == 2 ? [increment] : [increment, ["EXPIRE", key, "999"]]);
             await Task.Delay(TimeSpan.FromMilliseconds(100)); // Separate connections have no order within a clock tick.
         }
     }
 
-    private async Task UntilStoredAsync(string prefix)
+    private async Task SendOnceAsync(int node, params string[][] commands)
+    {
+        await using var client = await RespClient.ConnectAsync("127.0.0.1", _ports[node]);
+        await client.SendAsync(Encode(commands), CancellationToken.None);
+        client.Socket.Shutdown(SocketShutdown.Send);
+    }
+
+    private Task UntilStoredAsync(string prefix)
     {
         string[][] reads =
         [
@@ -184,16 +227,20 @@ public sealed class SendAndCloseTests
             ["XLEN", $"{prefix}:stream"],
             ["EXISTS", .. Enumerable.Range(0, ClientsPerKey).Select(client => $"{prefix}:{client}:b")],
         ];
-        const string Expected = "\"5\" \"6\" :6 :6 :6 :6";
+        return UntilEqualAsync("\"5\" \"6\" :6 :6 :6 :6", reads);
+    }
+
+    private async Task UntilEqualAsync(string expected, string[][] reads)
+    {
         var actual = "";
         await Record.ExceptionAsync(() =>
             Polling.UntilAsync(async () =>
             {
                 actual = string.Join(' ', await Task.WhenAll(reads.Select(read => ExecuteAsync(node: 1, read))));
-                return actual == Expected;
+                return actual == expected;
             })
         );
-        Assert.Equal(Expected, actual);
+        Assert.Equal(expected, actual);
     }
 
     private async Task<string> ExecuteAsync(int node, params string[] command) =>

@@ -533,8 +533,8 @@ internal sealed class Coordinator
         foreach (var (member, batch) in _context.HandOvers.TakeMessages())
         {
             var listsKeys = batch.HasReleased && Gateway.SendsArrivals;
-            var settled = listsKeys ? _context.History.Settlements.List(member, _context.NowMs) : null;
-            output.Add(new(Destination.Coordinator, [member], batch with { Settled = settled }));
+            var written = listsKeys ? _context.History.Interim.List(member, _context.NowMs) : null;
+            output.Add(new(Destination.Coordinator, [member], batch with { Written = written }));
         }
         Proposer.Refreshes.Complete(output);
         if (_context.Agreement.TakeRequest() is { } agreement)

@@ -18,9 +18,11 @@ internal interface IRemoteClient
     /// </summary>
     bool MayHaveLeft();
 
-    /// <summary>
-    /// Returns the last time at which a client that has given up was still waiting, on the clock of <see cref="ArrivedUs"/>, or 0
-    /// if it has not given up. Its writes run unless a write that arrived after that time has overtaken them.
-    /// </summary>
-    long GetDepartureUs(long nowMs) => 0;
+    /// <summary>Returns the departure of a client that has closed its connection, or null.</summary>
+    ClientDeparture? GetDeparture(long nowMs) => null;
 }
+
+/// <summary>The end of a client's connection.</summary>
+/// <param name="Us">The last time at which the client was waiting, on the clock of <see cref="IRemoteClient.ArrivedUs"/>.</param>
+/// <param name="HasGivenUp">False if the client has closed its connection without waiting for a response.</param>
+internal readonly record struct ClientDeparture(long Us, bool HasGivenUp);

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -9,20 +10,22 @@ internal static class DepartedWrites
     // The monotonic clocks of the gateway and the owner advance in steps of a few milliseconds.
     private const int ClockToleranceMs = 10;
 
-    /// <summary>Returns the time at which the client of a write was last waiting, or 0 if the write needs no check.</summary>
-    public static long GetDepartureUs(PendingRequest pending, long nowMs)
+    /// <summary>Returns the time after which an arrival overtakes a write, and which writes count, or null if none do.</summary>
+    public static (long DepartureUs, OvertakenBy By)? GetCheck(PendingRequest pending, long nowMs)
     {
-        // A transaction is checked when it locks its keys. From then on, no write can overtake it.
-        var isChecked =
-            pending is { IsFenced: false, Operation: { IsRead: false, IsFence: false, Kind: not OperationKind.Finish } }
-            && pending.Flow.Client is not null
-            && !TransactionKeys.IsSlot(pending.Key.Span);
-        return isChecked ? pending.Flow.Client!.GetDepartureUs(nowMs) : 0;
+        if (GetDeparture(pending, nowMs) is not { } departure)
+            return null;
+        if (departure.HasGivenUp)
+            return (departure.Us, OvertakenBy.AnyWrite);
+        if (IsOverdue(departure, nowMs))
+            return (departure.Us, OvertakenBy.Conflict);
+        // A short delay is normal for a busy key. It stops a write only if that is certain to lose nothing.
+        return pending.Scope.IsJoint ? null : (departure.Us + (ClockToleranceMs * 1000), OvertakenBy.Replacement);
     }
 
     /// <summary>Returns true if the client of a write left so long ago that the write must not run without a check.</summary>
     public static bool IsOverdue(PendingRequest pending, long nowMs) =>
-        GetDepartureUs(pending, nowMs) is > 0 and var departureUs && nowMs - (departureUs / 1000) >= Interruptions.ThresholdMs;
+        GetDeparture(pending, nowMs) is { } departure && IsOverdue(departure, nowMs);
 
     /// <summary>Returns the arrival of a request that writes or settles a key, or null if it does neither.</summary>
     public static WriteArrival? CreateArrival(PendingRequest pending, long nowMs)
@@ -30,9 +33,12 @@ internal static class DepartedWrites
         var mayWrite = !pending.Operation.IsRead || pending.Operation.SettlesKey;
         if (!mayWrite || pending.Flow.Client is not { ArrivedUs: > 0 and var arrivedUs })
             return null;
+        var (departureUs, by) = GetCheck(pending, nowMs) ?? (0, OvertakenBy.AnyWrite);
         return new WriteArrival(arrivedUs, (int)Math.Clamp(nowMs - (arrivedUs / 1000), 0, int.MaxValue))
         {
-            DepartureUs = GetDepartureUs(pending, nowMs),
+            Scope = pending.IsFenced ? WriteScope.Adds : pending.Scope, // A fence undoes no other write.
+            DepartureUs = departureUs,
+            OvertakenBy = by,
             ClearedToken = pending.ClearedToken,
         };
     }
@@ -40,7 +46,7 @@ internal static class DepartedWrites
     /// <summary>Returns true unless the writes that an owner has reported arrived before the client left.</summary>
     public static bool IsOvertaken(PendingRequest pending, LaterWrite other, RecentArrivals arrivals, long nowMs)
     {
-        if (GetDepartureUs(pending, nowMs) is not (> 0 and var departureUs))
+        if (GetCheck(pending, nowMs) is not var (departureUs, _))
             return false;
         var minAgeMs = nowMs - (departureUs / 1000) + ClockToleranceMs;
         if (other.Token == 0 || other.AgeMs < minAgeMs)
@@ -48,10 +54,7 @@ internal static class DepartedWrites
         return other.EarlierAgeMs < minAgeMs && !arrivals.HasArrivedBy(other.EarlierRequest, departureUs);
     }
 
-    /// <summary>
-    /// Sorts requests for their retries by arrival. The write of a client that has only just left is not checked, and would
-    /// otherwise replace a later one.
-    /// </summary>
+    /// <summary>Sorts requests for their retries by arrival, so that they do not overtake each other.</summary>
     public static PendingRequest[] Order(IEnumerable<PendingRequest> requests) =>
         [.. requests.OrderBy(pending => pending.Flow.Client?.ArrivedUs ?? 0)];
 
@@ -72,4 +75,17 @@ internal static class DepartedWrites
         }
         outbox.Insert(index, request);
     }
+
+    private static ClientDeparture? GetDeparture(PendingRequest pending, long nowMs)
+    {
+        // A transaction is checked when it locks its keys. From then on, no write can overtake it.
+        var isChecked =
+            pending is { IsFenced: false, Operation: { IsRead: false, IsFence: false, Kind: not OperationKind.Finish } }
+            && pending.Flow.Client is not null
+            && !TransactionKeys.IsSlot(pending.Key.Span);
+        return isChecked ? pending.Flow.Client!.GetDeparture(nowMs) : null;
+    }
+
+    private static bool IsOverdue(ClientDeparture departure, long nowMs) =>
+        nowMs - (departure.Us / 1000) >= Interruptions.ThresholdMs;
 }

@@ -89,7 +89,7 @@ internal sealed class Gateway
 
     /// <summary>
     /// Gets or sets a value indicating whether all members support <see cref="WriteArrival"/>. If not, no owner can tell whether
-    /// a write has been overtaken, so the writes of clients that have left are stopped.
+    /// a write has been overtaken, so each is stopped 500 ms after its client has left.
     /// </summary>
     public bool SendsArrivals { get; set; } = true;
 
@@ -350,7 +350,7 @@ internal sealed class Gateway
             {
                 Stop(pending, isInFlight: pending.Target >= 0);
             }
-            else if (pending.Target >= 0 && DepartedWrites.GetDepartureUs(pending, _nowMs) > 0)
+            else if (pending.Target >= 0 && DepartedWrites.GetCheck(pending, _nowMs) is not null)
             {
                 // The attempt may still be in the outbox, and the owner would not check it.
                 pending.Route.Withdraw(pending);

@@ -47,6 +47,8 @@ internal sealed record Request(
     /// <summary>Gets the arrival of a write that a member sends for a Redis or HTTP client, or null.</summary>
     public WriteArrival? Arrival { get; init; }
 
+    internal WriteScope Scope => Arrival?.Scope ?? WriteScope.Of(Operation);
+
     /// <summary>
     /// Gets the human-readable reason why the decoded request cannot be executed, or null if the request is valid. This property
     /// is not serialized.

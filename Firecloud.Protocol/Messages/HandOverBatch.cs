@@ -11,12 +11,16 @@ namespace Firecloud.Protocol.Messages;
 /// <param name="HasReleased">True if the sender has given up its shards in response to the receiver's claim.</param>
 internal sealed record HandOverBatch(int From, Ballot Claim, bool HasReleased)
 {
-    /// <summary>The maximum length of <see cref="Settled"/>.</summary>
-    public const int MaxSettledKeys = 2048;
-
     /// <summary>
-    /// Gets the hashes of all keys that the sender has settled since it replaced the receiver, each with the time since then in
-    /// milliseconds. The value is null if the sender cannot list them.
+    /// Gets all keys that the sender has settled since it replaced the receiver, and some that it has written. The value is null
+    /// if the sender cannot list them.
     /// </summary>
-    public IReadOnlyList<(ulong KeyHash, int AgeMs)>? Settled { get; init; }
+    public IReadOnlyList<InterimWrite>? Written { get; init; }
 }
+
+/// <summary>The times since the latest writes of a key or of a part arrived, in milliseconds. The maximum means never.</summary>
+/// <param name="Hash">The hash of the key or the part.</param>
+/// <param name="AgeMs">The age of the latest write.</param>
+/// <param name="UnknownAgeMs">The age of the latest write that may undo an addition.</param>
+/// <param name="ReplacedAgeMs">The age of the latest replacement.</param>
+internal readonly record struct InterimWrite(ulong Hash, int AgeMs, int UnknownAgeMs, int ReplacedAgeMs);

@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Protocol.Messages;
 
 /// <summary>
@@ -10,13 +12,31 @@ internal sealed record WriteArrival(long ArrivedUs, int AgeMs)
     /// <summary>The protocol version that all members must support before a gateway sends arrivals.</summary>
     public const byte FirstVersion = 12;
 
+    public WriteScope Scope { get; init; } = WriteScope.Unknown;
+
     /// <summary>Gets the last time at which the client was waiting, on the gateway's clock, or 0 if it still waits.</summary>
     public long DepartureUs { get; init; }
+
+    /// <summary>Gets the writes that overtake this one if they arrived after the departure.</summary>
+    public OvertakenBy OvertakenBy { get; init; } = OvertakenBy.AnyWrite;
 
     /// <summary>
     /// Gets the <see cref="LaterWrite.Token"/> of the writes that the gateway has found to precede the departure, or 0.
     /// </summary>
     public long ClearedToken { get; init; }
+}
+
+/// <summary>The later writes that stop the write of a client that has left.</summary>
+internal enum OvertakenBy : byte
+{
+    /// <summary>Every write of the key.</summary>
+    AnyWrite = 1,
+
+    /// <summary>The writes that it could undo, or that could have undone it.</summary>
+    Conflict = 2,
+
+    /// <summary>The writes that are known to replace what it changes, so that nothing is lost by stopping it.</summary>
+    Replacement = 3,
 }
 
 /// <summary>Describes the writes that may have overtaken the write of a client that has left.</summary>

@@ -6,7 +6,11 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="Key">The key.</param>
 /// <param name="MayWrite">True if the command may write the key.</param>
 /// <param name="NeedsValue">False if the command depends at most on whether the key exists.</param>
-internal readonly record struct KeyUse(Key Key, bool MayWrite, bool NeedsValue);
+internal readonly record struct KeyUse(Key Key, bool MayWrite, bool NeedsValue)
+{
+    /// <summary>Gets the scope of the write, or null if it is unknown.</summary>
+    public WriteScope? Scope { get; init; }
+}
 
 /// <summary>
 /// A unit of work that a <see cref="CommandGroup"/> applies atomically, such as a single command, a script or a MULTI/EXEC block.

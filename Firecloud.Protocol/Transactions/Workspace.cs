@@ -121,6 +121,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <summary>Returns true if the key is already tracked, because a command has declared or used it.</summary>
     public bool Contains(Key key) => _entries.ContainsKey(key);
 
+    /// <summary>Returns the scope of all writes of a key.</summary>
+    public WriteScope GetScope(Key key) => _entries.GetValueOrDefault(key)?.Scope ?? WriteScope.Joint;
+
     /// <summary>Returns the kind of the current value of a declared key.</summary>
     public ValueKind GetKind(Key key) => _entries[key].Changes.Current.ValueKind;
 
@@ -228,6 +231,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             entry ??= new Entry(use.Key) { Part = part };
             entry.MayWrite |= use.MayWrite;
             entry.NeedsValue |= use.NeedsValue;
+            if (use.MayWrite)
+                entry.AddScope(use.Scope ?? WriteScope.Joint);
         }
         return true;
     }
@@ -236,10 +241,15 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <param name="needsAllValues">True if a command may use keys that only other commands have declared.</param>
     internal TransactionKey[] GetKeys(bool needsAllValues)
     {
-        TransactionKey[] keys = [.. _entries.Values];
-        foreach (var key in keys)
-            key.NeedsValue |= needsAllValues;
-        return keys;
+        if (needsAllValues)
+        {
+            foreach (var entry in _entries.Values)
+            {
+                entry.NeedsValue = true;
+                entry.AddScope(WriteScope.Joint);
+            }
+        }
+        return [.. _entries.Values];
     }
 
     /// <summary>
@@ -489,5 +499,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
 
         // The sequence number of the last command that wrote the key.
         public int LastWriter { get; set; }
+
+        public WriteScope? Scope { get; private set; }
+
+        public void AddScope(WriteScope scope) => Scope = Scope?.Merge(scope) ?? scope;
     }
 }

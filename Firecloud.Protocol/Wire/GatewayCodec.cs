@@ -21,7 +21,7 @@ internal static class GatewayCodec
 
     // The flags of a hand-over.
     private const byte HasReleased = 1;
-    private const byte HasSettledKeys = 2;
+    private const byte HasWrittenKeys = 2;
 
     // The bits of an operation's flags byte.
     private const byte ReturnsOld = 1;
@@ -116,14 +116,16 @@ internal static class GatewayCodec
     {
         writer.WriteMember(batch.From);
         writer.WriteBallot(batch.Claim);
-        writer.WriteByte((byte)((batch.HasReleased ? HasReleased : 0) | (batch.Settled is null ? 0 : HasSettledKeys)));
-        if (batch.Settled is null)
+        writer.WriteByte((byte)((batch.HasReleased ? HasReleased : 0) | (batch.Written is null ? 0 : HasWrittenKeys)));
+        if (batch.Written is null)
             return;
-        writer.WriteInt32(batch.Settled.Count);
-        foreach (var (keyHash, ageMs) in batch.Settled)
+        writer.WriteInt32(batch.Written.Count);
+        foreach (var write in batch.Written)
         {
-            writer.WriteFixed64(keyHash);
-            writer.WriteInt32(ageMs);
+            writer.WriteFixed64(write.Hash);
+            writer.WriteInt32(write.AgeMs);
+            writer.WriteInt32(write.UnknownAgeMs);
+            writer.WriteInt32(write.ReplacedAgeMs);
         }
     }
 
@@ -131,11 +133,11 @@ internal static class GatewayCodec
     {
         var from = reader.ReadMember();
         var claim = reader.ReadBallot();
-        var flags = reader.ReadFlags(HasReleased | HasSettledKeys);
-        var settled = (flags & HasSettledKeys) == 0 ? null : new (ulong, int)[reader.ReadCount(9)];
-        for (var i = 0; i < settled?.Length; i++)
-            settled[i] = (reader.ReadFixed64(), reader.ReadInt32());
-        return new HandOverBatch(from, claim, (flags & HasReleased) != 0) { Settled = settled };
+        var flags = reader.ReadFlags(HasReleased | HasWrittenKeys);
+        var written = (flags & HasWrittenKeys) == 0 ? null : new InterimWrite[reader.ReadCount(11)];
+        for (var i = 0; i < written?.Length; i++)
+            written[i] = new InterimWrite(reader.ReadFixed64(), reader.ReadInt32(), reader.ReadInt32(), reader.ReadInt32());
+        return new HandOverBatch(from, claim, (flags & HasReleased) != 0) { Written = written };
     }
 
     public static void Write(ByteWriter writer, RequestReport report)
@@ -197,6 +199,14 @@ internal static class GatewayCodec
         writer.WriteInt32(arrival.AgeMs);
         writer.WriteSigned(arrival.DepartureUs);
         writer.WriteSigned(arrival.ClearedToken);
+        writer.WriteByte((byte)arrival.OvertakenBy);
+        writer.WriteByte((byte)arrival.Scope.Effect);
+        writer.WriteByte((byte)arrival.Scope.Parts.Length);
+        foreach (var part in arrival.Scope.Parts)
+        {
+            writer.WriteVarint(part.Hash);
+            writer.WriteByte((byte)part.Effect);
+        }
     }
 
     private static void Write(ByteWriter writer, LaterWrite write)
@@ -211,7 +221,25 @@ internal static class GatewayCodec
         new(reader.ReadSigned(), reader.ReadInt32()) { EarlierAgeMs = reader.ReadInt32(), EarlierRequest = reader.ReadVarint() };
 
     private static WriteArrival ReadArrival(ref ByteReader reader) =>
-        new(reader.ReadSigned(), reader.ReadInt32()) { DepartureUs = reader.ReadSigned(), ClearedToken = reader.ReadSigned() };
+        new(reader.ReadSigned(), reader.ReadInt32())
+        {
+            DepartureUs = reader.ReadSigned(),
+            ClearedToken = reader.ReadSigned(),
+            OvertakenBy = (OvertakenBy)reader.ReadEnum((byte)OvertakenBy.Replacement),
+            Scope = ReadScope(ref reader),
+        };
+
+    private static WriteScope ReadScope(ref ByteReader reader)
+    {
+        var effect = (WriteEffect)reader.ReadEnum((byte)WriteEffect.Replaces);
+        var count = reader.ReadByte();
+        if (count > WriteScope.MaxParts)
+            throw new MalformedBytesException($"A write lists {count} parts, but the limit is {WriteScope.MaxParts}.");
+        WritePart[] parts = count == 0 ? [] : new WritePart[count];
+        for (var i = 0; i < parts.Length; i++)
+            parts[i] = new WritePart((uint)reader.ReadVarint(), (WriteEffect)reader.ReadEnum((byte)WriteEffect.Replaces));
+        return new WriteScope(effect, parts);
+    }
 
     private static Request ReadRequest(ref ByteReader reader)
     {

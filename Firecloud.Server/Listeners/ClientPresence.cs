@@ -100,19 +100,17 @@ internal sealed class ClientPresence : IRemoteClient
     // A partition can hold back the end of the connection, so an open socket proves nothing after an outage.
     public bool MayHaveLeft() => _interruptions.HasWaitedThroughOutage(Volatile.Read(ref _receivedMs));
 
-    public long GetDepartureUs(long nowMs)
+    public ClientDeparture? GetDeparture(long nowMs)
     {
         if (nowMs - (Volatile.Read(ref _presentUs) / 1000) < MinWaitMs)
-            return 0;
+            return null;
         lock (_lock)
         {
             Observe(nowMs);
-            if (_closedMs is not { } closedMs)
-                return 0;
-            var presentMs = _presentUs / 1000;
-            var hasGivenUp = !_isHalfClosed && (_hasWaitedForEarlierInput || closedMs - presentMs >= MinWaitMs);
-            // The write of a client that sends and closes competes with other writes like any other, until it is long overdue.
-            return hasGivenUp || nowMs - presentMs >= Interruptions.ThresholdMs ? _presentUs : 0;
+            if (_closedMs is not { } closedMs || _presentUs == 0)
+                return null;
+            var hasWaited = _hasWaitedForEarlierInput || closedMs - (_presentUs / 1000) >= MinWaitMs;
+            return new ClientDeparture(_presentUs, HasGivenUp: hasWaited && !_isHalfClosed);
         }
     }
 

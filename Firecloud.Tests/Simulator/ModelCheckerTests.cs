@@ -58,6 +58,7 @@ public sealed class ModelCheckerTests
         ["RangeReturnsExpiredValue"] = "the model has no range reads",
         ["CopyWithoutIndexRow"] = "the model has no range reads",
         ["RunWriteOfDepartedClient"] = "the clients of the model never give up",
+        ["AddAfterReplacement"] = "the clients of the model never give up",
         ["RetryAfterOutage"] = "the clients of the model never give up",
         ["ExecuteRetransmittedWrite"] = "the clients of the model never give up",
         ["VoteWithAnyEmptyStore"] = "the model has no heartbeats, and knows which stores may vote",

@@ -124,12 +124,18 @@ internal static class GoldenMessages
                 [
                     Request(Operation.Increment(-1)) with
                     {
-                        Arrival = new(1, 2) { DepartureUs = 3, ClearedToken = 4 },
+                        Arrival = new(1, 2)
+                        {
+                            DepartureUs = 3,
+                            ClearedToken = 4,
+                            OvertakenBy = OvertakenBy.Conflict,
+                            Scope = new(WriteEffect.Adds, [new(5, WriteEffect.Replaces)]),
+                        },
                     },
                 ]
             ),
             "0103 0000000000000000 0102030405060708 4D01"
-                + "1112131415161718 09021901AC0202 0102030405060708 01AC0202 0102030405060708 0502676F 06000001 02020608"
+                + "1112131415161718 09021901AC0202 0102030405060708 01AC0202 0102030405060708 0502676F 06000001 02020608 02 0101 0504"
         ),
         (
             "an overtaken write",
@@ -240,9 +246,9 @@ internal static class GoldenMessages
         ("cache space", new CacheSpace(1, -2, IsFull: true), "0141 0000000000000000 01 03 02"),
         ("recent use", new RecentUse([(300, 5)]), "0142 0000000000000000 01 AC02 0A"),
         (
-            "a release with settled keys",
-            new HandOverBatch(1, Ballot.None, HasReleased: true) { Settled = [(Boot, 5)] },
-            "013F 0000000000000000 01 00 03 01 0102030405060708 05"
+            "a release with written keys",
+            new HandOverBatch(1, Ballot.None, HasReleased: true) { Written = [new(Boot, 5, 6, 7)] },
+            "013F 0000000000000000 01 00 03 01 0102030405060708 050607"
         ),
         ("hand-overs", new HandOverBatch(1, Ballot, HasReleased: true), "013F 0000000000000000 01 01AC0202 0102030405060708 01"),
         (

@@ -35,7 +35,9 @@ internal sealed class RandomMessages(Random random)
             MessageKind.RecentUse => new RecentUse(RandomArray(() => (Shard(), (long)NextUInt64()))),
             MessageKind.HandOvers => new HandOverBatch(Member(), Ballot(), NextBool())
             {
-                Settled = NextBool() ? RandomArray(() => (NextUInt64(), random.Next())) : null,
+                Written = NextBool()
+                    ? RandomArray(() => new InterimWrite(NextUInt64(), random.Next(), random.Next(), random.Next()))
+                    : null,
             },
             MessageKind.Heartbeat => new Heartbeat(Member(), NextUInt64(), NextUInt64())
             {
@@ -372,7 +374,17 @@ internal sealed class RandomMessages(Random random)
         new(random.NextInt64(), random.Next()) { EarlierRequest = NextUInt64(), EarlierAgeMs = random.Next() };
 
     private WriteArrival Arrival() =>
-        new(random.NextInt64(), random.Next()) { DepartureUs = random.NextInt64(), ClearedToken = random.NextInt64() };
+        new(random.NextInt64(), random.Next())
+        {
+            DepartureUs = random.NextInt64(),
+            ClearedToken = random.NextInt64(),
+            OvertakenBy = (OvertakenBy)random.Next(1, 4),
+            Scope = new WriteScope(Effect(), [.. Enumerable.Range(0, random.Next(3)).Select(_ => Part())]),
+        };
+
+    private WritePart Part() => new((uint)random.NextInt64(), Effect());
+
+    private WriteEffect Effect() => (WriteEffect)random.Next(1, 5);
 
     private Operation Operation() =>
         random.Next(14) switch

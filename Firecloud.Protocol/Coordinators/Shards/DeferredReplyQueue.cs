@@ -29,7 +29,7 @@ internal sealed class DeferredReplyQueue(ProposerContext context)
     public void AddAfterSettlement(ShardOwner owner, KeyState state, PendingOperation pending, Reply reply, bool confirmed)
     {
         var record = state.Latest!;
-        owner.OnSettled(state, pending.Request);
+        owner.OnSettled(state, pending.Request, pending.Request.Scope);
         if (owner.Settler.Start(state) is { } status)
             context.Outbox.Reply(pending.Origin, owner.Replies.NotExecuted(pending.Request, status));
         else

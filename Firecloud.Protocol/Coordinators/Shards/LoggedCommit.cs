@@ -78,8 +78,15 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
                 continue;
             if (state != slot)
                 _delayMs = Math.Max(_delayMs, Throttle(state, write.Record));
-            context.History.OnWritten(state.Key, pending.Request, state.Latest, storesRecord: true, context.NowMs);
-            write.Owner.AcceptLogged(state, write.Record, request!, write.DeltaBase);
+            context.History.OnWritten(
+                state.Key,
+                pending.Request,
+                request!.Scope,
+                state.Latest,
+                storesRecord: true,
+                context.NowMs
+            );
+            write.Owner.AcceptLogged(state, write.Record, request, write.DeltaBase);
             write.Track(state);
         }
         if (_delayMs > 0)
@@ -154,7 +161,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
             if (state is not { Lock: null, LockQueue: null } && !HasLock(state, version))
                 return false;
             if (i < commit.SettledReadCount)
-                owner.OnSettled(state, pending.Request);
+                owner.OnSettled(state, pending.Request, state.MemoryLock?.Request.Scope ?? WriteScope.Unknown);
             state.CommittingReaders++;
             _held.Add(new HeldKey(owner, state, null, null));
         }

@@ -502,9 +502,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>Records that a request has settled a key without changing it, which overtakes the earlier writes too.</summary>
-    public void OnSettled(KeyState state, Request request)
+    public void OnSettled(KeyState state, Request request, WriteScope scope)
     {
-        context.History.OnWritten(state.Key, request, state.Latest, storesRecord: false, context.NowMs);
+        context.History.OnWritten(state.Key, request, scope, state.Latest, storesRecord: false, context.NowMs);
         context.Outbox.Announce(this); // No record shows the next owner that the shard was in use.
     }
 
@@ -620,7 +620,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             context.ExpiredValueItems += WriteThrottle.CountItems(state.Latest?.Value);
         context.ContendedKeys.OnWrite(this, state, record, pendingOperation?.Request, context.NowMs);
         if (pendingOperation is { Request: { Operation.Kind: not OperationKind.Lock } request })
-            context.History.OnWritten(state.Key, request, state.Latest, storesRecord: true, context.NowMs);
+            context.History.OnWritten(state.Key, request, request.Scope, state.Latest, storesRecord: true, context.NowMs);
         if (pendingOperation is { IsFirstAttempt: false } retry)
             state.AddToHistory(new DedupEntry(retry.Request.Id, record.Version, decision.Outcome, decision.Number));
         StartAccept(state, record, pendingOperation, decision, CreateDelta(record, state.DeltaBase)).DelayMs = delayMs;

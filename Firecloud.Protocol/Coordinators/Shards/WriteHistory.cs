@@ -26,41 +26,53 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
 
     // The boot ID of the previous owner if it has listed the keys that it settled.
     private ulong? _listedOwner;
+    private int _takeovers;
 
-    public InterimSettlements Settlements { get; } = new();
+    public InterimWrites Interim { get; } = new();
 
     public EarlierOwners EarlierOwners { get; } = new();
 
     /// <summary>Records a request that has written or settled a key.</summary>
     /// <param name="key">The key, which differs from the key of the request for a commit.</param>
     /// <param name="request">The request.</param>
+    /// <param name="scope">The effect of the request on the key.</param>
     /// <param name="previous">The key's record before the request, or null if it is unknown.</param>
     /// <param name="storesRecord">False if the request has only settled the key, so that no version shows it.</param>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
-    public void OnWritten(Key key, Request request, Record? previous, bool storesRecord, long nowMs)
+    public void OnWritten(Key key, Request request, WriteScope scope, Record? previous, bool storesRecord, long nowMs)
     {
         if (!IsTracked(key))
             return;
         var arrivedMs = nowMs - (request.Arrival?.AgeMs ?? 0);
-        ref var entry = ref GetOrAdd(key.Hash, previous, arrivedMs, nowMs);
+        var isListed = Interim.Accepts(key.Hash);
+        var hasListedParts = isListed;
+        foreach (var part in scope.Parts)
+        {
+            var hash = GetHash(key, part);
+            ref var partEntry = ref Add(hash, part.Effect);
+            hasListedParts = hasListedParts && Interim.Accepts(hash);
+            if (hasListedParts)
+                Interim.Set(hash, partEntry.Latest, isExact: true);
+        }
+        ref var entry = ref Add(key.Hash, scope.Effect);
         if (previous is null)
-            entry.AddOther(EarlierOwners.TakeoverMs);
-        entry.IsUntraced = !storesRecord;
-        if (!storesRecord)
-            Settlements.Add(key.Hash, arrivedMs);
-        if (request.Arrival is not { } arrival)
+            entry.AddUnknown(EarlierOwners.TakeoverMs);
+        if (isListed || !storesRecord)
+            Interim.Set(key.Hash, entry.Latest, isExact: hasListedParts);
+
+        ref Entry Add(ulong hash, WriteEffect effect)
         {
-            entry.AddOther(arrivedMs);
-            return;
+            ref var added = ref GetOrAdd(hash, previous, knownMs: effect >= WriteEffect.Unknown ? arrivedMs : 0, nowMs);
+            added.IsUntraced = !storesRecord;
+            foreach (ref var latest in added.Latest[..(LatestArrivals.IndexOf(effect) + 1)])
+            {
+                if (request.Arrival is { } arrival)
+                    latest.Add(request.Id.Client, arrival.ArrivedUs, arrivedMs);
+                else
+                    latest.Add(arrivedMs);
+            }
+            return ref added;
         }
-        if (entry.Gateway != request.Id.Client)
-        {
-            entry.OtherMs = entry.LatestMs;
-            entry.Gateway = request.Id.Client;
-            entry.GatewayUs = 0;
-        }
-        entry.GatewayUs = Math.Max(entry.GatewayUs, arrival.ArrivedUs);
-        entry.LatestMs = Math.Max(entry.LatestMs, arrivedMs);
     }
 
     /// <summary>Records the write of an earlier owner, before this owner can replace its version.</summary>
@@ -71,7 +83,10 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
             return;
         var writtenMs = EarlierOwners.GetWrittenByMs(shard, version, nowMs);
         var request = record.RecentRequests is [.., var last] && last.Version == version ? last.Id : default;
-        GetOrAdd(key.Hash, Record.None, knownMs: 0, nowMs).Earlier = new EarlierWrite(request, writtenMs);
+        ref var entry = ref GetOrAdd(key.Hash, Record.None, knownMs: 0, nowMs);
+        var isListed = version.Ballot.Boot == _listedOwner && entry.ListedAtTakeover == _takeovers;
+        if (!isListed)
+            entry.Earlier = new EarlierWrite(request, writtenMs);
     }
 
     /// <summary>Records that this node is taking the shards.</summary>
@@ -83,15 +98,19 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         EarlierOwners.TakeoverMs = release?.ClaimedMs ?? nowMs;
         if (previous.IsNone || previous.Boot == boot)
             return;
-        Settlements.Start(previous.Node);
-        _listedOwner = release?.Response.Settled is null ? null : previous.Boot;
+        Interim.Start(previous.Node);
+        _listedOwner = release?.Response.Written is null ? null : previous.Boot;
+        _takeovers++;
         if (_listedOwner is not null)
             EarlierOwners.ClearActivity();
-        foreach (var (keyHash, ageMs) in release?.Response.Settled ?? [])
+        foreach (var write in release?.Response.Written ?? [])
         {
-            ref var entry = ref GetOrAdd(keyHash, record: null, nowMs - ageMs, nowMs);
-            entry.AddOther(nowMs - ageMs);
+            ref var entry = ref GetOrAdd(write.Hash, record: null, knownMs: 0, nowMs);
+            entry.Latest[0].Add(LatestArrival.FromAgeMs(write.AgeMs, nowMs));
+            entry.Latest[1].Add(LatestArrival.FromAgeMs(write.UnknownAgeMs, nowMs));
+            entry.Latest[2].Add(LatestArrival.FromAgeMs(write.ReplacedAgeMs, nowMs));
             entry.IsUntraced = true;
+            entry.ListedAtTakeover = _takeovers;
         }
     }
 
@@ -118,24 +137,33 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
 
     private LaterWrite? FindLaterWrite(Request request, WriteArrival arrival, int shard, Record record, long nowMs)
     {
+        var (gateway, by) = (request.Id.Client, arrival.OvertakenBy);
         ref var entry = ref GetOrAdd(request.Key.Hash, record, knownMs: 0, nowMs);
-        var isOwnGateway = entry.Gateway == request.Id.Client;
-        if (isOwnGateway && entry.GatewayUs > arrival.DepartureUs)
-            return new LaterWrite(Token: 0, AgeMs: 0);
-        // Only the gateway can compare this time with the departure, because the delay of its request is unknown here.
-        var otherMs = Math.Max(isOwnGateway ? entry.OtherMs : entry.LatestMs, EarlierOwners.GetUnknownUntilMs(shard));
-        var earlierMs = entry.Earlier?.Ms ?? 0;
-        var token = otherMs + earlierMs; // Both only increase.
-        if (token == arrival.ClearedToken)
-            return null;
-        return new LaterWrite(token, GetAgeMs(otherMs, nowMs))
+        // Nobody knows what the writes of earlier owners did, so they are no replacements.
+        var earlier = by == OvertakenBy.Replacement ? null : entry.Earlier;
+        var otherMs = by == OvertakenBy.Replacement ? 0 : EarlierOwners.GetUnknownUntilMs(shard);
+        otherMs = Math.Max(otherMs, entry.GetOvertaking(by, arrival.Scope.Effect).GetOtherMs(gateway, arrival.DepartureUs));
+        foreach (var part in arrival.Scope.Parts)
         {
-            EarlierRequest = entry.Earlier?.Request.Client == request.Id.Client ? entry.Earlier.Request.Number : 0,
-            EarlierAgeMs = GetAgeMs(earlierMs, nowMs),
+            var overtaking = GetOrAdd(GetHash(request.Key, part), record, knownMs: 0, nowMs).GetOvertaking(by, part.Effect);
+            otherMs = Math.Max(otherMs, overtaking.GetOtherMs(gateway, arrival.DepartureUs));
+        }
+        if (otherMs == long.MaxValue)
+            return new LaterWrite(Token: 0, AgeMs: 0);
+        // Only the gateway can compare these times with the departure, because the delay of its request is unknown here.
+        var earlierMs = earlier?.Ms ?? 0;
+        var token = otherMs + earlierMs; // Both only increase.
+        if (token == 0 || token == arrival.ClearedToken)
+            return null;
+        return new LaterWrite(token, LatestArrival.ToAgeMs(otherMs, nowMs))
+        {
+            EarlierRequest = earlier?.Request.Client == gateway ? earlier.Request.Number : 0,
+            EarlierAgeMs = LatestArrival.ToAgeMs(earlierMs, nowMs),
         };
     }
 
-    private static int GetAgeMs(long ms, long nowMs) => ms == 0 ? int.MaxValue : (int)Math.Clamp(nowMs - ms, 0, int.MaxValue);
+    // A part has an entry of its own. The odd multiplier spreads its hash over all bits.
+    private static ulong GetHash(Key key, WritePart part) => key.Hash ^ unchecked((part.Hash + 1UL) * 0x9E3779B97F4A7C15);
 
     // Unrelated transactions reuse a commit slot, and a page is written only once.
     private static bool IsTracked(Key key) => !TransactionKeys.IsSlot(key.Span) && !PageKeys.Contains(key.Span);
@@ -154,14 +182,14 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         if (entry.KeyHash == keyHash)
             return ref entry;
         var lastMs = entry.EvictedMs <= knownMs ? 0 : Math.Max(entry.UntracedMs, GetWrittenByMs(record, entry.EvictedMs, nowMs));
+        var latestMs = entry.Latest[0].Ms;
         entry = new Entry
         {
             KeyHash = keyHash,
-            LatestMs = lastMs,
-            OtherMs = lastMs,
-            EvictedMs = Math.Max(entry.EvictedMs, Math.Max(entry.LatestMs, entry.Earlier?.Ms ?? 0)),
-            UntracedMs = entry.IsUntraced ? Math.Max(entry.UntracedMs, entry.LatestMs) : entry.UntracedMs,
+            EvictedMs = Math.Max(entry.EvictedMs, Math.Max(latestMs, entry.Earlier?.Ms ?? 0)),
+            UntracedMs = entry.IsUntraced ? Math.Max(entry.UntracedMs, latestMs) : entry.UntracedMs,
         };
+        entry.AddUnknown(lastMs);
         return ref entry;
     }
 
@@ -185,25 +213,29 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         // The last write of an earlier owner. The other fields do not include it.
         public EarlierWrite? Earlier;
 
-        // The latest arrival of any write of the key.
-        public long LatestMs;
+        public LatestArrivals Latest;
 
-        // The gateway of the last write, and the latest arrival there on its own clock, which orders its writes exactly.
-        public ulong Gateway;
-        public long GatewayUs;
-
-        // The latest arrival at any other gateway.
-        public long OtherMs;
+        // The number of the takeover at which the previous owner reported its writes of the key, which Latest then includes.
+        public int ListedAtTakeover;
 
         // The latest arrival among the keys that this entry has held before, and among those that were only settled.
         public long EvictedMs;
         public long UntracedMs;
         public bool IsUntraced;
 
-        public void AddOther(long arrivedMs)
+        public void AddUnknown(long arrivedMs)
         {
-            OtherMs = Math.Max(OtherMs, arrivedMs);
-            LatestMs = Math.Max(LatestMs, arrivedMs);
+            foreach (ref var latest in Latest[..(LatestArrivals.IndexOf(WriteEffect.Unknown) + 1)])
+                latest.Add(arrivedMs);
+        }
+
+        public readonly LatestArrival GetOvertaking(OvertakenBy by, WriteEffect delayed)
+        {
+            var weakest =
+                by == OvertakenBy.Replacement ? WriteEffect.Replaces
+                : by == OvertakenBy.Conflict && delayed == WriteEffect.Adds ? WriteEffect.Unknown
+                : WriteEffect.Adds;
+            return Latest[LatestArrivals.IndexOf(weakest)];
         }
     }
 }

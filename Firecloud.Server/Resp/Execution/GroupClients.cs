@@ -12,7 +12,7 @@ internal sealed class GroupClients : IRemoteClient
 {
     private readonly ClientPresence[] _clients;
     private readonly bool _isCommit;
-    private (long NowMs, long DepartureUs) _lastCheck = (long.MinValue, 0);
+    private (long NowMs, ClientDeparture? Departure) _lastCheck = (long.MinValue, null);
 
     /// <param name="pipelines">The pipelines, which must still be running.</param>
     /// <param name="isCommit">True for the commit. Before it, the evaluation stops the commands that an outage has delayed.</param>
@@ -34,20 +34,21 @@ internal sealed class GroupClients : IRemoteClient
 
     public bool MayHaveLeft() => _isCommit && Array.Exists(_clients, static client => client.MayHaveLeft());
 
-    public long GetDepartureUs(long nowMs)
+    public ClientDeparture? GetDeparture(long nowMs)
     {
         // The gateway asks once for each key.
         if (nowMs == _lastCheck.NowMs)
-            return _lastCheck.DepartureUs;
-        var earliestUs = 0L;
+            return _lastCheck.Departure;
+        ClientDeparture? strictest = null;
         foreach (var client in _clients)
         {
-            var departureUs = client.GetDepartureUs(nowMs);
-            if (departureUs > 0 && (earliestUs == 0 || departureUs < earliestUs))
-                earliestUs = departureUs;
+            if (client.GetDeparture(nowMs) is not { } next)
+                continue;
+            var (us, hasGivenUp) = strictest ?? next;
+            strictest = new ClientDeparture(Math.Min(us, next.Us), hasGivenUp || next.HasGivenUp);
         }
-        _lastCheck = (nowMs, earliestUs);
-        return earliestUs;
+        _lastCheck = (nowMs, strictest);
+        return strictest;
     }
 
     private sealed class AbortedClient : IRemoteClient

@@ -87,11 +87,16 @@ internal sealed class GroupExecutor(ServerContext server)
     /// <summary>
     /// Submits the store requests of a transaction phase synchronously, and returns a task that completes when all have a result.
     /// </summary>
-    public Task SendAsync(Phase phase, Flow flow)
+    /// <param name="phase">The phase.</param>
+    /// <param name="flow">The flow to which the requests are charged.</param>
+    /// <param name="workspace">The keys of the phase's transaction, or null if it belongs to none.</param>
+    public Task SendAsync(Phase phase, Flow flow, Workspace? workspace = null)
     {
         var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         var requests = new List<PendingRequest>(phase.Requests.Count);
         phase.Start(requests.Add, flow, done.SetResult);
+        foreach (var request in requests)
+            request.Scope = workspace?.GetScope(request.Key);
         server.Node.Submit(requests);
         return done.Task;
     }
@@ -117,9 +122,9 @@ internal sealed class GroupExecutor(ServerContext server)
                 else if (phase == Phase.Publication)
                     await MessagePublisher.SendAsync(server, [.. group.Publishers.SelectMany(c => ((StoreCommand)c).Messages)]);
                 else if (phase.IsCancellable && ownFlow is not null)
-                    await SendAsync(phase, ownFlow);
+                    await SendAsync(phase, ownFlow, group.Workspace);
                 else
-                    await SendAsync(phase, GetFlow(group, phase, sharedFlow));
+                    await SendAsync(phase, GetFlow(group, phase, sharedFlow), group.Workspace);
                 ApplyBackpressure(group, phase);
             }
         }
@@ -171,9 +176,10 @@ internal sealed class GroupExecutor(ServerContext server)
 
     private async Task FinishAsync(CommandGroup group, IEnumerator<Phase> phases, Flow flow)
     {
+        var workspace = group.Workspace; // The group replaces it for its next transaction.
         do
         {
-            await SendAsync(phases.Current, flow);
+            await SendAsync(phases.Current, flow, workspace);
             ApplyBackpressure(group, phases.Current);
         } while (phases.MoveNext());
     }

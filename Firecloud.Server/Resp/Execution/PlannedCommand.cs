@@ -30,7 +30,7 @@ internal sealed class PlannedCommand : StoreCommand
         NeedsLock = call.FirstRequest is { NeedsTree: true, Operation.IsRead: false };
         Bytes = call.Message?.Message.Size ?? 0;
         for (var request = call.FirstRequest; request is not null; request = request.Next)
-            Declare(call.GetUse(request), request.Operation.Value?.Length ?? 0);
+            Declare(call.GetUse(request) with { Scope = CommandScopes.Get(call, request) }, request.Operation.Value?.Length ?? 0);
     }
 
     /// <summary>

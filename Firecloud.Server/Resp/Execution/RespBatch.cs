@@ -338,7 +338,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         for (var request = call.FirstRequest; request is not null; request = request.Next)
         {
             client.Notifications.Tracking?.OnSubmitted(request);
-            _direct.Add(request.ToDirect(client.Account.Flow, Server.Node.Settings.RequestTimeoutMs));
+            var scope = CommandScopes.Get(call, request);
+            _direct.Add(request.ToDirect(client.Account.Flow, scope, Server.Node.Settings.RequestTimeoutMs));
         }
     }
 

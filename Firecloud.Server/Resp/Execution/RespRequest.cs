@@ -85,7 +85,8 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
     }
 
     /// <summary>Creates the request that sends the operation directly to the key's owner.</summary>
-    public PendingRequest ToDirect(Flow flow, int timeoutMs) => new DirectRequest(this, timeoutMs) { Flow = flow };
+    public PendingRequest ToDirect(Flow flow, WriteScope? scope, int timeoutMs) =>
+        new DirectRequest(this, timeoutMs) { Flow = flow, Scope = scope };
 
     private void Complete(in OperationResult result)
     {

@@ -39,8 +39,23 @@ public class InterruptionTests
         var client = new Client(this) { HasClosed = hasClosed };
         Pause(LongMs);
         Submit(client);
-        var expected = new WriteArrival(client.ArrivedUs, LongMs) { DepartureUs = hasClosed ? client.ArrivedUs : 0 };
+        var expected = new WriteArrival(client.ArrivedUs, LongMs)
+        {
+            DepartureUs = hasClosed ? client.ArrivedUs : 0,
+            Scope = WriteScope.Replaces,
+        };
         Assert.Equal(expected, Assert.Single(TakeRequests()).Arrival);
+    }
+
+    [Theory]
+    [InlineData(ShortMs, nameof(OvertakenBy.Replacement))]
+    [InlineData(LongMs, nameof(OvertakenBy.Conflict))]
+    public void Write_of_a_client_that_never_waited_is_checked_more_strictly_when_it_is_overdue(int delayMs, string expected)
+    {
+        var client = new Client(this) { HasClosed = true, HasWaited = false };
+        Pause(delayMs);
+        Submit(client);
+        Assert.Equal(expected, $"{Assert.Single(TakeRequests()).Arrival!.OvertakenBy}");
     }
 
     [Theory]
@@ -266,10 +281,12 @@ public class InterruptionTests
 
         public bool HasClosed { get; set; }
 
+        public bool HasWaited { get; init; } = true;
+
         public long ArrivedUs { get; init; } = test._nowMs * 1000;
 
         public bool MayHaveLeft() => test._node.Interruptions.HasWaitedThroughOutage(_receivedMs);
 
-        public long GetDepartureUs(long nowMs) => HasClosed ? ArrivedUs : 0;
+        public ClientDeparture? GetDeparture(long nowMs) => HasClosed ? new ClientDeparture(ArrivedUs, HasWaited) : null;
     }
 }

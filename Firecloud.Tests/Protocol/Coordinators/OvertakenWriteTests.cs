@@ -3,6 +3,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
 using Xunit;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Protocol.Coordinators;
 
@@ -58,6 +59,50 @@ public sealed class OvertakenWriteTests
         Run(OtherGateway, Operation.CompareAndSet(Make.Bytes("absent"), Make.Bytes("unused")), arrivedMs: _nowMs);
         Assert.Equal(0, RunDeparted(departureMs: StartMs).LaterWrite?.AgeMs);
     }
+
+    [Theory]
+    [InlineData("add", "add", "Conflict", false)]
+    [InlineData("add", "take", "Conflict", false)]
+    [InlineData("take", "add", "Conflict", true)]
+    [InlineData("add", "unknown", "Conflict", true)]
+    [InlineData("add", "replace", "Conflict", true)]
+    [InlineData("replace", "add", "Conflict", true)]
+    [InlineData("set a", "set b", "Conflict", false)]
+    [InlineData("set a", "set a", "Conflict", true)]
+    [InlineData("set a", "add a", "Conflict", true)]
+    [InlineData("add a", "set a", "Conflict", true)]
+    [InlineData("add a", "add a", "Conflict", false)]
+    [InlineData("set a", "replace", "Conflict", true)]
+    [InlineData("add", "add", "AnyWrite", true)]
+    [InlineData("set a", "set b", "AnyWrite", true)]
+    [InlineData("replace", "replace", "Replacement", true)]
+    [InlineData("add", "replace", "Replacement", true)]
+    [InlineData("set a", "set a", "Replacement", true)]
+    [InlineData("set a", "set b", "Replacement", false)]
+    [InlineData("add", "unknown", "Replacement", false)]
+    public void Scopes_decide_whether_a_later_write_overtakes(string delayed, string later, string by, bool isOvertaken)
+    {
+        foreach (var gateway in (ulong[])[OwnGateway, OtherGateway])
+        {
+            var key = new Key($"key{gateway}");
+            var departureUs = _nowMs * 1000;
+            Advance(1000);
+            Run(gateway, Operation.Increment(1), new WriteArrival(_nowMs * 1000, AgeMs: 0) { Scope = ParseScope(later) }, key);
+
+            var arrival = new WriteArrival(departureUs, AgeMs: 1000)
+            {
+                DepartureUs = departureUs,
+                OvertakenBy = Enum.Parse<OvertakenBy>(by),
+                Scope = ParseScope(delayed),
+            };
+            var reply = Run(OwnGateway, Operation.Increment(1), arrival, key);
+            Assert.Equal(isOvertaken, reply.LaterWrite is { AgeMs: 0 });
+        }
+    }
+
+    [Fact]
+    public void Write_that_was_returned_once_still_runs_after_its_client_has_left() =>
+        Assert.Equal(ReplyStatus.Done, RunDeparted(departureMs: StartMs, clearedToken: -1).Status);
 
     [Fact]
     public void Get_does_not_overtake_the_write_of_a_departed_client()
@@ -117,14 +162,47 @@ public sealed class OvertakenWriteTests
         var history = new WriteHistory(boot: 1, maxCachedKeys: 1000, new LeaseClock());
         var interim = Make.Ballot(2, node: 1, boot: 2);
         var repeated = Make.BlindWriteRecord(Make.Version(1, 1), "own").WithVersion(new RecordVersion(interim, 1));
-        (ulong, int)[] settled = isSettled ? [(Make.Key.Hash, 100)] : [];
-        var release = new HandOverBatch(1, Ballot.None, HasReleased: true) { Settled = isListed ? settled : null };
+        InterimWrite[] settled = isSettled ? [new(Make.Key.Hash, 100, 100, int.MaxValue)] : [];
+        var release = new HandOverBatch(1, Ballot.None, HasReleased: true) { Written = isListed ? settled : null };
 
         history.OnTakeover(interim, (release, _nowMs), _nowMs);
         history.OnLoaded(Make.Key, shard: 0, repeated, _nowMs);
 
         var request = Make.Request(1, Make.Put("delayed")) with { Arrival = new(1, 1000) { DepartureUs = 1 } };
         Assert.Equal(isOvertaken, history.FindLaterWrite(request, shard: 0, repeated, _nowMs) is not null);
+    }
+
+    [Theory]
+    [InlineData("add a", 0, false)]
+    [InlineData("set b", 0, false)]
+    [InlineData("set a", 0, true)]
+    [InlineData("replace", 0, true)]
+    [InlineData("set a", 2047, true)]
+    [InlineData("set a", 3000, true)]
+    public void Owner_that_returns_knows_the_scopes_of_the_interim_writes(string later, int otherKeys, bool isOvertaken)
+    {
+        var interim = new WriteHistory(boot: 2, maxCachedKeys: 1 << 20, new LeaseClock());
+        interim.OnTakeover(Make.Ballot(1, node: 0, boot: 1), release: null, StartMs);
+        var write = Make.Request(1, Operation.Increment(1));
+        for (var i = 0; i < otherKeys; i++)
+            interim.OnWritten(new Key($"key{i}"), write, WriteScope.Adds, Record.None, storesRecord: true, StartMs);
+        interim.OnWritten(Make.Key, write, ParseScope(later), Record.None, storesRecord: true, StartMs + 500);
+
+        var nowMs = StartMs + 1000;
+        var release = new HandOverBatch(1, Ballot.None, HasReleased: true) { Written = interim.Interim.List(0, nowMs) };
+        var record = Make.BlindWriteRecord(new RecordVersion(Make.Ballot(2, node: 1, boot: 2), 1), "interim");
+        var history = new WriteHistory(boot: 1, maxCachedKeys: 1 << 20, new LeaseClock());
+        history.OnTakeover(record.Version.Ballot, (release, nowMs), nowMs);
+        history.OnLoaded(Make.Key, shard: 0, record, nowMs);
+
+        var arrival = new WriteArrival(1, AgeMs: 1000)
+        {
+            DepartureUs = 1,
+            OvertakenBy = OvertakenBy.Conflict,
+            Scope = ParseScope("add a"),
+        };
+        var other = history.FindLaterWrite(write with { Arrival = arrival }, shard: 0, record, nowMs);
+        Assert.Equal(isOvertaken, other is { AgeMs: < 1000 } or { EarlierAgeMs: < 1000 });
     }
 
     [Theory]
@@ -149,6 +227,17 @@ public sealed class OvertakenWriteTests
             Run(OtherGateway, Make.Put("unrelated"), arrivedMs: _nowMs, new Key($"key{i}"));
         Assert.Equal(ReplyStatus.Done, RunDeparted(departureMs: StartMs).Status);
     }
+
+    private static WriteScope ParseScope(string text) =>
+        text.Split(' ') switch
+        {
+            ["add"] => WriteScope.Adds,
+            ["take"] => WriteScope.Takes,
+            ["replace"] => WriteScope.Replaces,
+            ["add", var field] => new(WriteEffect.Adds, [new(field[0], WriteEffect.Adds)]),
+            ["set", var field] => new(WriteEffect.Adds, [new(field[0], WriteEffect.Replaces)]),
+            _ => WriteScope.Unknown,
+        };
 
     private OwnerHarness CreateOwner(int self, Ballot above = default, int maxCachedKeys = 1000)
     {

@@ -35,8 +35,8 @@ internal sealed class ClientDepartures(Simulation simulation, FaultInjector faul
         _roundsLeft--;
         var node = _random.OneIn(2) ? faults.FindLatestOwner() : _random.Pick(simulation.Nodes);
         var key = _random.Pick(simulation.Keys);
-        var write = simulation.Workload.Begin(node.Id, key, CreatePut());
-        var client = new Client(node);
+        var write = simulation.Workload.Begin(node.Id, key, _random.OneIn(2) ? Operation.Increment(1) : CreatePut());
+        var client = new Client(node, hasWaited: _random.OneIn(2));
         if (_random.OneIn(2))
             Pause(node, write, client);
         else
@@ -76,7 +76,7 @@ internal sealed class ClientDepartures(Simulation simulation, FaultInjector faul
         simulation.Schedule(delayMs, new SimEvent(EventKind.FaultStep, 0, 0, step, -1));
 
     // Imitates the server's ClientPresence.
-    private sealed class Client(SimNode node) : IRemoteClient
+    private sealed class Client(SimNode node, bool hasWaited) : IRemoteClient
     {
         private readonly long _sentMs = node.ClockMs;
 
@@ -86,6 +86,6 @@ internal sealed class ClientDepartures(Simulation simulation, FaultInjector faul
 
         public bool MayHaveLeft() => node.Coordinator!.Interruptions.HasWaitedThroughOutage(_sentMs);
 
-        public long GetDepartureUs(long nowMs) => HasClosed ? ArrivedUs : 0;
+        public ClientDeparture? GetDeparture(long nowMs) => HasClosed ? new ClientDeparture(ArrivedUs, hasWaited) : null;
     }
 }

@@ -28,6 +28,12 @@ internal static class PatchedMutants
             new Patch("[||]if (_returnedKeys.Count > 0 && nowMs - _returnedMs > RepeatMs)", "return null;")
         ),
         Create(
+            "AddAfterReplacement",
+            "An owner executes the increment of a client that has left, although a later write has replaced the value.",
+            LateWriteSwarms.DepartedClients,
+            new Patch("[|added.Latest[..(LatestArrivals.IndexOf(effect) + 1)]|]", "added.Latest[..1]")
+        ),
+        Create(
             "RetryAfterOutage",
             "A node retries the write of a client that may have left while the node had no quorum.",
             LateWriteSwarms.DepartedClients,

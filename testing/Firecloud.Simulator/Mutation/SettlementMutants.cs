@@ -52,7 +52,7 @@ internal static class SettlementMutants
             "SettlingOvertakesNothing",
             "A write that changes nothing does not stop the write of a client that has left.",
             LateWriteSwarms.DepartedClients,
-            new Patch("[|owner.OnSettled(state, pending.Request);|] if (owner.Settler.Start", "")
+            new Patch("[|owner.OnSettled(state, pending.Request, pending.Request.Scope);|] if (owner.Settler.Start", "")
         ) with
         {
             UnitTest = "Write_that_changes_nothing_overtakes_the_write_of_a_departed_client",
