@@ -7,8 +7,16 @@ using Firecloud.Transport.Logs;
 namespace Firecloud.Host.Backup;
 
 /// <summary>Thrown when another client has created, changed or deleted a key of a <see cref="ClusterMirror"/>.</summary>
-internal sealed class ForeignWriteException(Key key)
-    : Exception($"Another client has written the key {Escaping.Word(DatabaseKeys.ToName(key.Bytes))} in Firecloud.");
+internal sealed class ForeignWriteException(Key key, string detail = "")
+    : Exception($"Another client has written the key {Escaping.Word(DatabaseKeys.ToName(key.Bytes))} in Firecloud.{detail}")
+{
+    /// <summary>Creates the exception for a new key of the source whose name is taken.</summary>
+    public static ForeignWriteException Collision(Key key) =>
+        new(
+            key,
+            " Redis has a key of the same name. If two applications use that name, give them different databases or prefixes."
+        );
+}
 
 /// <summary>
 /// Remembers the version and the summary of each copied key in a cluster, and replaces a key only if it still has that version.
@@ -160,6 +168,11 @@ internal sealed class ClusterMirror
         foreach (var change in conflicts)
         {
             var current = found.GetValueOrDefault(change.Key);
+            // An equal value does not make a key ours, unless one of our attempts can have written it.
+            var mayBeOurs =
+                _copies.ContainsKey(change.Key) || _applied.ContainsKey(change.Key) || _loader.HadUnknownOutcome(change.Key);
+            if (current is not null && !mayBeOurs)
+                throw ForeignWriteException.Collision(change.Key);
             var hasExpired = current is null && !_expected[change.Key].IsNone && MayBeAbsent(change.Key);
             if (current?.Summary == change.Summary)
             {

@@ -5,31 +5,43 @@ using System.Text;
 namespace Firecloud.Host.Backup;
 
 /// <summary>
-/// Remembers the names of the keys that have been copied from one source to one target, as hashes in a local file. This tells a
+/// Remembers the names of the keys that have been written from one source to one target, as hashes in a local file. This tells a
 /// key that the source has deleted since from a key of another application.
 /// </summary>
 /// <remarks>The loss of the file is safe, because a key that it lacks is never deleted without the operator's consent.</remarks>
 internal sealed class CopiedKeys
 {
     private const int HashBytes = 16;
+    private const string IncompleteSuffix = ".incomplete";
 
     private readonly string _identity;
+    private readonly string _location;
     private readonly Action<string> _warn;
     private List<UInt128> _saved = [];
     private List<UInt128> _next = [];
     private bool _isAppendable;
 
     /// <param name="identity">A text that identifies the source and the target.</param>
+    /// <param name="location">A similar text that stays the same when the source restarts.</param>
     /// <param name="warn">Receives a message if a file cannot be read or written.</param>
-    public CopiedKeys(string identity, Action<string> warn)
+    public CopiedKeys(string identity, string location, Action<string> warn)
     {
         _identity = identity;
+        _location = location;
         _warn = warn;
         Include(identity);
+        if (!HasHistory)
+            TryAccess(() => IsIncomplete = File.Exists(GetPath(location)));
     }
 
     /// <summary>Gets a value indicating whether an earlier copy is known.</summary>
     public bool HasHistory { get; private set; }
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the target may have keys of the source that the list lacks, as after a restart of
+    /// the source or a copy from another machine.
+    /// </summary>
+    public bool IsIncomplete { get; set; }
 
     /// <summary>Reads the keys that were saved with the given identity, if there are any.</summary>
     public void Include(string identity) =>
@@ -43,6 +55,7 @@ internal sealed class CopiedKeys
                 _saved.Add(MemoryMarshal.Read<UInt128>(hash));
             _saved.Sort();
             HasHistory = true;
+            IsIncomplete |= File.Exists(path + IncompleteSuffix);
         });
 
     /// <summary>Returns true if the key was in the file when it was last read or saved.</summary>
@@ -61,10 +74,23 @@ internal sealed class CopiedKeys
         {
             var path = GetPath(_identity);
             Directory.CreateDirectory(Path.GetDirectoryName(path)!);
+            File.WriteAllBytes(GetPath(_location), []);
+            if (IsIncomplete)
+                File.WriteAllBytes(path + IncompleteSuffix, []);
             var temporary = $"{path}.partial";
             Write(temporary, FileMode.Create, _saved);
             File.Move(temporary, path, overwrite: true);
         });
+    }
+
+    /// <summary>Removes keys from the saved file.</summary>
+    public void Remove(IReadOnlyCollection<byte[]> keys)
+    {
+        if (keys.Count == 0)
+            return;
+        var hashes = keys.Select(key => XxHash128.HashToUInt128(key)).ToHashSet();
+        _next = _saved.FindAll(hash => !hashes.Contains(hash));
+        Save();
     }
 
     /// <summary>Adds keys to the saved file. They count only for later commands.</summary>

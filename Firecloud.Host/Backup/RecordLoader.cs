@@ -89,6 +89,9 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
             GetExpectedVersion is null ? delete : Operation.CompareAndSet(GetExpectedVersion(key), null);
     }
 
+    /// <summary>Returns true if an attempt to write the key has had an unknown outcome.</summary>
+    public bool HadUnknownOutcome(Key key) => _unknownKeys.ContainsKey(key);
+
     private static int GetTimeoutMs(long bytes) => (int)Math.Min(AttemptTimeoutMs + (bytes / MinBytesPerMs), MaxAttemptTimeoutMs);
 
     private static string Quote(ReadOnlySpan<byte> key) =>
@@ -213,9 +216,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     {
         if (OnKept is null)
             return;
-        var stored = _unknownKeys.ContainsKey(key)
-            ? await new ChunkReader(client, stop).GetAsync(key).ConfigureAwait(false)
-            : null;
+        var stored = HadUnknownOutcome(key) ? await new ChunkReader(client, stop).GetAsync(key).ConfigureAwait(false) : null;
         if (stored is null || stored.ValueKind != put.ValueKind || !stored.Value.AsSpan().SequenceEqual(put.Value))
             OnKept(key.Bytes);
     }

@@ -16,7 +16,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
     /// <summary>The reason in the finding of an extra key that must not be deleted.</summary>
     public const string ForeignReason = "The key is not known to come from this source.";
 
-    /// <summary>The reason in the finding of a different key that must not be replaced.</summary>
+    /// <summary>The reason in the finding of a key that must not be replaced.</summary>
     public const string CollisionReason = "The target has a key of this name that is not known to come from this source.";
 
     // Up to this many keys are read from the target one by one, because a scan could take much longer.
@@ -44,6 +44,9 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
 
     /// <summary>Gets a value indicating whether the comparison must find the keys that only the target has.</summary>
     public bool FindsExtraKeys { get; init; } = true;
+
+    /// <summary>Gets a value indicating whether a follower will also replace and delete the keys that are equal now.</summary>
+    public bool IsFollowed { get; init; }
 
     /// <summary>Gets the number of records in the source.</summary>
     public long SourceRecords { get; private set; }
@@ -117,7 +120,7 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         }
     }
 
-    /// <summary>Returns the missing, different, extra and unsupported keys. Call this method only once.</summary>
+    /// <summary>Returns the keys that are not equal, or that collide. Call this method only once.</summary>
     public IEnumerable<(KeyStatus Status, byte[] Key, string Reason)> ReadFindings() =>
         _findings.Read().Chunk(3).Select(parts => ((KeyStatus)parts[0][0], parts[1], Encoding.UTF8.GetString(parts[2])));
 
@@ -156,6 +159,10 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         catch (IOException e) when (target.MayHaveChanged)
         {
             throw new FirecloudOutcomeUnknownException($"Reading the input failed: {e.Message}");
+        }
+        finally
+        {
+            Copied?.Remove(target.KeptKeys);
         }
 
         IEnumerable<BackupRecord> ReadAndMeasure()
@@ -235,15 +242,20 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         var difference = inSource is { } a && inTarget is { } b ? a.Compare(b) : "";
         if (_misreads.Count > 0 && _misreads.Remove(new Key(key.ToArray()), out var misread))
             difference ??= misread;
-        if (difference is null)
-        {
-            Copied?.Add(key);
-            _counts[(int)KeyStatus.Equal]++;
-        }
-        else if (isInTarget && inSource?.IsLive(nowMs) == true && WouldReplaceForeignKey(key))
+        // Libraries give the same names, and often the same values, to the keys of different applications.
+        var isForeign = isInTarget && inSource?.IsLive(nowMs) == true && Copied is not null && !MayChange(key);
+        if (isForeign)
+            Copied!.IsIncomplete = true;
+        if (isForeign && (difference is null ? IsFollowed : Copied!.HasHistory && !target.KeepsExistingKeys))
         {
             CollidingKeys++;
-            Report(KeyStatus.Different, key, CollisionReason);
+            Report(difference is null ? KeyStatus.Equal : KeyStatus.Different, key, CollisionReason);
+        }
+        else if (difference is null)
+        {
+            if (MayChange(key))
+                Copied?.Add(key);
+            _counts[(int)KeyStatus.Equal]++;
         }
         else if (inSource is { } summary && summary.IsLive(nowMs))
         {
@@ -258,22 +270,21 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
         }
     }
 
-    // Libraries give the same names, such as queue:default, to the keys of different applications.
-    private bool WouldReplaceForeignKey(ReadOnlySpan<byte> key) =>
-        !target.KeepsExistingKeys
-        && Copied is { HasHistory: true }
-        && !Copied.Contains(key)
-        && !HasDeletablePrefix(key.ToArray());
-
-    private bool HasDeletablePrefix(byte[] key) =>
-        DeletablePrefixes.Any(prefix => DatabaseKeys.TrimPrefix(key).StartsWith(prefix));
+    private bool MayChange(ReadOnlySpan<byte> key)
+    {
+        foreach (var prefix in DeletablePrefixes)
+        {
+            if (DatabaseKeys.TrimPrefix(key).StartsWith(prefix))
+                return true;
+        }
+        return Copied?.Contains(key) == true;
+    }
 
     private void ReportExtra(byte[] key)
     {
-        var isCopy = Copied?.Contains(key) == true;
-        if (isCopy)
-            Copied!.Add(key);
-        var isDeletable = isCopy || HasDeletablePrefix(key);
+        if (Copied?.Contains(key) == true)
+            Copied.Add(key);
+        var isDeletable = MayChange(key);
         if (isDeletable)
             _extraKeys.Write(key);
         else

@@ -1,7 +1,10 @@
+using System.Collections.Concurrent;
+using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Bulk;
 using Firecloud.Host.Backup;
 using Firecloud.Protocol.Model;
+using StackExchange.Redis;
 
 namespace Firecloud.Host.Migration;
 
@@ -15,6 +18,7 @@ internal sealed class RedisKeys : ITransferTarget
     private readonly RedisDatabase[] _databases;
     private readonly SizeLimits _limits;
     private readonly List<Task> _pending = [];
+    private readonly ConcurrentQueue<byte[]> _keptKeys = [];
     private readonly HashSet<int> _checkedDatabases = [0];
     private readonly Dictionary<Key, string> _misreads = [];
     private readonly bool _skipsEmptyDatabases; // A server may have fewer databases than Firecloud.
@@ -34,6 +38,10 @@ internal sealed class RedisKeys : ITransferTarget
 
     public bool IsTarget { get; init; }
 
+    public bool KeepsExistingKeys { get; init; }
+
+    public IReadOnlyCollection<byte[]> KeptKeys => _keptKeys;
+
     /// <summary>Gets a value indicating whether a read of all keys is checked with <see cref="RedisCounts"/>.</summary>
     public bool ChecksCounts { get; init; }
 
@@ -41,12 +49,10 @@ internal sealed class RedisKeys : ITransferTarget
 
     /// <summary>Gets a text that identifies this run of the server and the selected databases.</summary>
     /// <remarks>The address is unsuitable, because a tunnel or a temporary server gives it to one source after another.</remarks>
-    public string Identity =>
-        $"{_session.RunId ?? $"{Guid.NewGuid()}"} "
-        + string.Join(
-            ' ',
-            _databases.Select(each => $"{each.Number}={Convert.ToHexString(each.Prefix)}").Order(StringComparer.Ordinal)
-        );
+    public string Identity => $"{_session.RunId ?? $"{Guid.NewGuid()}"} {Selection}";
+
+    /// <summary>Gets a text that identifies the address of the server and the selected databases.</summary>
+    public string Location => $"{_session.Address} {Selection}";
 
     /// <summary>Gets a value indicating whether a database that is not selected has had keys.</summary>
     public bool IsServerShared => _session.KeyCounts.Keys.Except(_databases.Select(database => database.Number)).Any();
@@ -61,6 +67,12 @@ internal sealed class RedisKeys : ITransferTarget
         (double)_keysRead / Math.Max(1, _databases.Sum(database => _session.KeyCounts.GetValueOrDefault(database.Number)));
 
     public bool HasExactExpirations => _session.HasExpireTime;
+
+    private string Selection =>
+        string.Join(
+            ' ',
+            _databases.Select(each => $"{each.Number}={Convert.ToHexString(each.Prefix)}").Order(StringComparer.Ordinal)
+        );
 
     private IEnumerable<RedisDatabase> UsedDatabases =>
         _databases.Where(each => !_skipsEmptyDatabases || each.Number == 0 || _session.KeyCounts.ContainsKey(each.Number));
@@ -115,23 +127,28 @@ internal sealed class RedisKeys : ITransferTarget
         while (await source.MoveNextAsync())
         {
             var record = source.Current;
-            await CheckDatabaseAsync(GetDatabase(record.Key).Number);
-            if (record.ValueKind != ValueKind.String && record.Offset == 0)
-                Send("UNLINK", record.Key, []);
-            if (record.ValueKind == ValueKind.Stream)
+            var database = GetDatabase(record.Key);
+            await CheckDatabaseAsync(database.Number);
+            var name = record.Key[database.Prefix.Length..];
+            if (!KeepsExistingKeys)
             {
-                await WriteStreamAsync(source, step);
+                if (record.ValueKind != ValueKind.String)
+                    Send(database.Number, "UNLINK", [name]);
+                await WriteKeyAsync(source, database.Number, name, step);
+            }
+            else if (record is { ValueKind: ValueKind.String, ExpiresAt: 0 })
+            {
+                _pending.Add(CreateStringAsync(database.Number, name, record));
+                await AdvanceAsync(step, 0, record.Size);
             }
             else
             {
-                var (command, arguments) = CreateWrite(record);
-                Send(command, record.Key, arguments);
+                // Several commands cannot share a condition, so they build the key under another name.
+                var temporary = Encoding.UTF8.GetBytes($"firecloud-export:{Guid.NewGuid():N}");
+                await WriteKeyAsync(source, database.Number, temporary, step);
+                _pending.Add(RenameAsync(database.Number, temporary, name, record.Key));
             }
-            // Set the expiration only after a collection's last chunk. If the key expired between two chunks, the later chunk
-            // would recreate it.
-            if (record.ExpiresAt != 0 && source.Current.EndOffset == record.Count)
-                Send("PEXPIREAT", record.Key, [record.ExpiresAt]);
-            await AdvanceAsync(step, record.KeyCount, record.ValueKind == ValueKind.Stream ? 0 : record.Size);
+            step.Add(1, 0);
         }
         await CompleteAsync(step);
     }
@@ -140,7 +157,8 @@ internal sealed class RedisKeys : ITransferTarget
     {
         foreach (var key in keys)
         {
-            Send("UNLINK", key, []);
+            var database = GetDatabase(key);
+            Send(database.Number, "UNLINK", [key[database.Prefix.Length..]]);
             await AdvanceAsync(step, 1, key.Length);
         }
         await CompleteAsync(step);
@@ -205,13 +223,10 @@ internal sealed class RedisKeys : ITransferTarget
     // A key belongs to the database with the longest matching prefix, so that an export reverses the mapping of an import.
     private RedisDatabase GetDatabase(byte[] key) => _databases.First(database => key.AsSpan().StartsWith(database.Prefix));
 
-    private void Send(string command, byte[] key, IEnumerable<object> arguments)
-    {
-        var database = GetDatabase(key);
-        _pending.Add(SendWriteAsync(database.Number, command, [key[database.Prefix.Length..], .. arguments]));
-    }
+    private void Send(int database, string command, object[] arguments) =>
+        _pending.Add(SendWriteAsync(database, command, arguments));
 
-    private async Task SendWriteAsync(int database, string command, object[] arguments)
+    private async Task<RedisResult> SendWriteAsync(int database, string command, object[] arguments)
     {
         Interlocked.Increment(ref _possibleChanges);
         try
@@ -219,6 +234,7 @@ internal sealed class RedisKeys : ITransferTarget
             var result = await _session.SendAsync(database, command, arguments);
             if (command == "UNLINK" && (long)result == 0)
                 Interlocked.Decrement(ref _possibleChanges);
+            return result;
         }
         catch (FirecloudRefusedException e) when (RedisSession.IsRefusal(e))
         {
@@ -227,19 +243,51 @@ internal sealed class RedisKeys : ITransferTarget
         }
     }
 
-    // Consumes all chunks of the stream that starts at the current record.
-    private async Task WriteStreamAsync(IAsyncEnumerator<BackupRecord> source, ProgressStep step)
+    // Consumes all chunks of the key that starts at the current record.
+    private async Task WriteKeyAsync(IAsyncEnumerator<BackupRecord> source, int database, byte[] name, ProgressStep step)
     {
-        using var writer = new RedisStreamWriter();
-        writer.Add(source.Current);
-        while (source.Current.EndOffset < source.Current.Count && await source.MoveNextAsync())
-            writer.Add(source.Current);
-        var database = GetDatabase(source.Current.Key);
-        var key = source.Current.Key[database.Prefix.Length..];
-        foreach (var (command, arguments) in writer.GetCommands(key, _session.HasStreamStatistics))
+        var first = source.Current;
+        using var stream = first.ValueKind == ValueKind.Stream ? new RedisStreamWriter() : null;
+        do
         {
-            _pending.Add(SendWriteAsync(database.Number, command, arguments));
+            if (stream is not null)
+            {
+                stream.Add(source.Current);
+                continue;
+            }
+            var (command, arguments) = CreateWrite(source.Current);
+            Send(database, command, [name, .. arguments]);
+            await AdvanceAsync(step, 0, source.Current.Size);
+        } while (source.Current.EndOffset < first.Count && await source.MoveNextAsync());
+        foreach (var (command, arguments) in stream?.GetCommands(name, _session.HasStreamStatistics) ?? [])
+        {
+            Send(database, command, arguments);
             await AdvanceAsync(step, 0, arguments.OfType<byte[]>().Sum(argument => argument.Length));
+        }
+        // Set the expiration last. If the key expired between two chunks, the later chunk would recreate it.
+        if (first.ExpiresAt != 0)
+            Send(database, "PEXPIREAT", [name, first.ExpiresAt]);
+    }
+
+    private async Task CreateStringAsync(int database, byte[] name, BackupRecord record)
+    {
+        if ((await SendWriteAsync(database, "SET", [name, record.Value, "NX"])).IsNull)
+            _keptKeys.Enqueue(record.Key);
+    }
+
+    private async Task RenameAsync(int database, byte[] temporary, byte[] name, byte[] key)
+    {
+        var rename = SendWriteAsync(database, "RENAMENX", [temporary, name]);
+        // The deletion does not wait for the result, so that an interruption leaves at most one temporary key.
+        Send(database, "UNLINK", [temporary]);
+        try
+        {
+            if ((long)await rename == 0)
+                _keptKeys.Enqueue(key);
+        }
+        catch (FirecloudRefusedException e) when (RedisSession.IsServerError(e, "no such key"))
+        {
+            // The key has expired already, or an earlier command reports why it is missing.
         }
     }
 

@@ -32,6 +32,8 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     /// <summary>Gets the key count of each database in which <see cref="CountKeysAsync"/> has ever found keys.</summary>
     public Dictionary<int, long> KeyCounts { get; } = [];
 
+    public string Address => EndPointCollection.ToString(options.EndPoints[0]);
+
     public bool HasExpireTime { get; private set; }
 
     // Redis 7 has introduced both features.
@@ -217,7 +219,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
 
     // Masks the password, because a server that does not recognize AUTH quotes the command's arguments in its error.
     private string Describe(string message) =>
-        $"Redis at {EndPointCollection.ToString(options.EndPoints[0])}: "
+        $"Redis at {Address}: "
         + (options.Password is [_, ..] password ? message.Replace(password, "***", StringComparison.Ordinal) : message);
 
     // Checks whether the server supports a command by calling it, because a Redis fork's version number does not identify its

@@ -184,6 +184,25 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
         Assert.Equal(":4", await firecloud.ExecuteAsync("EXISTS", "cart:3", "config/a", "config/b", "report:1"));
     }
 
+    [ConditionalFact(Needs.Redis)]
+    public async Task Follower_takes_over_an_equal_key_that_it_has_not_written_only_if_the_operator_names_it()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        await using var firecloud = await cluster.ConnectAsync();
+        Nodes = [cluster.GetEndpoint(0)];
+        await firecloud.ExecuteAsync("MSET", "schema", "1", "shared", "1");
+        await SendAsync("MSET cart:1 a schema 1");
+
+        Assert.Matches("(?s)\"schema\".*same names", await RunAsync(3, "--follow", "--overwrite", "--ignore-foreign"));
+        await StartFollowerAsync("--overwrite", "--delete-extra", "--delete-foreign", "schema");
+        await SendAsync("DEL schema");
+        await UntilAsync(firecloud, "EXISTS schema", ":0");
+
+        await SendAsync("SET shared 1");
+        await Follower!.WaitForExitAsync();
+        Assert.Matches("key shared in Firecloud. Redis has a key of the same name", Follower.Log);
+    }
+
     [ConditionalTheory(Needs.Redis)]
     [InlineData]
     [InlineData("--database", "0")]
@@ -213,7 +232,7 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
         await SendAsync("SET a 1");
         await RunAsync(0, "--follow");
 
-        await SendAsync("FLUSHDB", "SET a 1", "SELECT 1", "SET a 1");
+        await SendAsync("FLUSHDB", "SET b 1", "SELECT 1", "SET a 1");
         using var stop = new CancellationTokenSource();
         var load = WriteAsync(_ => CreateJob(database: 1), stop.Token);
         await RunAsync(0, "--follow", "--database", "0", "--overwrite");

@@ -1,5 +1,8 @@
 using System.Diagnostics;
 using System.Text;
+using Firecloud.Client;
+using Firecloud.Host.Backup;
+using Firecloud.Host.Migration;
 using Firecloud.IntegrationTests.Resp;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -74,6 +77,73 @@ public sealed class ImportSafetyTests : IAsyncLifetime, IDisposable
 
         await RunAsync(0, [.. import, "--delete-foreign", "queue:"]);
         Assert.Equal(":1", await _firecloud.ExecuteAsync("LLEN", "queue:default"));
+    }
+
+    [ConditionalTheory(Needs.Redis), InlineData("DEL schema"), InlineData("SET schema 2")]
+    public async Task Cut_over_changes_a_key_that_it_has_only_found_equal_only_if_the_operator_names_it(string change)
+    {
+        await using var server = await RealRedis.StartAsync();
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        var url = $"redis://127.0.0.1:{server.Port}";
+        await SendAsync(redis, "MSET blog:1 a schema 1");
+        await SendAsync(_firecloud, "SET schema 1");
+        await RunAsync(0, "import", url);
+        await RunAsync(0, "import", url);
+        await SendAsync(redis, change);
+        string[] import = ["import", url, "--overwrite", "--delete-extra"];
+
+        Assert.Matches("(?s)\tschema\t.*--delete-foreign", await RunAsync(3, import));
+        Assert.Equal("\"1\"", await _firecloud.ExecuteAsync("GET", "schema"));
+
+        await RunAsync(0, [.. import, "--delete-foreign", "schema"]);
+        Assert.Equal(await redis.ExecuteAsync("GET", "schema"), await _firecloud.ExecuteAsync("GET", "schema"));
+    }
+
+    [ConditionalTheory(Needs.Redis), InlineData("blog:2"), InlineData("blog:3")]
+    public async Task Cut_over_after_a_restart_of_Redis_asks_about_a_key_that_was_deleted_before(string remaining)
+    {
+        await using var server = await RealRedis.StartAsync();
+        var url = $"redis://127.0.0.1:{server.Port}";
+        await using (var before = await RespTestClient.ConnectAsync(server.Port))
+            await SendAsync(before, "MSET blog:1 a blog:2 a");
+        await RunAsync(0, "import", url);
+        await server.RestartAsync();
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await SendAsync(redis, $"SET {remaining} a");
+        await RunAsync(0, "import", url);
+        string[] import = ["import", url, "--overwrite", "--delete-extra"];
+
+        Assert.Matches("(?s)extra\tblog:1.*restart of Redis", await RunAsync(3, import));
+        Assert.Matches("(?s)extra\tblog:1.*restart of Redis", await RunAsync(3, "import", url, "--follow", "--overwrite"));
+
+        await RunAsync(0, [.. import, "--delete-foreign", "blog:"]);
+        Assert.Equal([remaining], await GetKeysAsync(_firecloud));
+    }
+
+    [ConditionalFact(Needs.Redis)]
+    public async Task Export_keeps_the_keys_that_a_Redis_client_creates_after_the_comparison()
+    {
+        await using var server = await RealRedis.StartAsync();
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        await SendAsync(_firecloud, "SET plain old", "SET expiring old EX 3600", "RPUSH list old", "XADD stream 1 a b");
+        await SendAsync(_firecloud, "SADD free a", "EXPIRE free 3600");
+        await using var client = FirecloudClient.For(_cluster.System(0));
+        var view = await ClusterView.FetchAsync(client, default);
+        using var session = new RedisSession(StackExchange.Redis.ConfigurationOptions.Parse($"127.0.0.1:{server.Port}"));
+        await session.ConnectAsync();
+        var target = new RedisKeys(session, [], view.Limits) { IsTarget = true, KeepsExistingKeys = true };
+        using var transfer = new Transfer(new ClusterKeys(client, view, default), target, default);
+        await transfer.CompareAsync(view.Limits, TimeProvider.System, null);
+        string[] created = ["expiring", "list", "plain", "stream"];
+        await SendAsync(redis, [.. created.Select(key => $"SET {key} new")]);
+
+        await transfer.WriteAsync("export", deletesExtraKeys: false, null);
+
+        Assert.Equal(created, target.KeptKeys.Select(Encoding.UTF8.GetString).Order(StringComparer.Ordinal));
+        foreach (var key in created)
+            Assert.Equal(["\"new\"", ":-1"], await redis.PipelineAsync(["GET", key], ["TTL", key]));
+        Assert.Equal(["expiring", "free", "list", "plain", "stream"], await GetKeysAsync(redis));
+        Assert.Equal(await _firecloud.ExecuteAsync("PEXPIRETIME", "free"), await redis.ExecuteAsync("PEXPIRETIME", "free"));
     }
 
     [ConditionalFact(Needs.Redis)]

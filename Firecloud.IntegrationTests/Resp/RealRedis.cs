@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Net.Sockets;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -8,15 +9,29 @@ namespace Firecloud.IntegrationTests.Resp;
 /// <summary>A local redis-server process with persistence disabled.</summary>
 internal sealed class RealRedis : IAsyncDisposable
 {
-    private readonly ServerProcess _process;
+    private readonly ProcessStartInfo _info;
+    private ServerProcess _process;
 
-    private RealRedis(ServerProcess process, int port) => (_process, Port) = (process, port);
+    private RealRedis(ProcessStartInfo info, int port)
+    {
+        _info = info;
+        _process = ServerProcess.Start(info);
+        Port = port;
+    }
 
     public int Port { get; }
 
     public static Task<RealRedis> StartAsync(params string[] options) => StartProgramAsync("redis-server", options);
 
     public static Task<RealRedis> StartRecentAsync() => StartProgramAsync(Prerequisites.RecentRedis, []);
+
+    /// <summary>Stops the server, and starts an empty one on the same port.</summary>
+    public async Task RestartAsync()
+    {
+        await _process.DisposeAsync();
+        _process = ServerProcess.Start(_info);
+        await WaitUntilReadyAsync();
+    }
 
     public ValueTask DisposeAsync() => _process.DisposeAsync();
 
@@ -28,7 +43,7 @@ internal sealed class RealRedis : IAsyncDisposable
             ["--port", $"{port}", "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", .. options]
         );
         info.Environment["LC_ALL"] = "C"; // SORT ALPHA depends on the locale.
-        var redis = new RealRedis(ServerProcess.Start(info), port);
+        var redis = new RealRedis(info, port);
         try
         {
             await redis.WaitUntilReadyAsync();

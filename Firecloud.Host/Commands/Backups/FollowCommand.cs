@@ -43,7 +43,7 @@ internal sealed class FollowCommand(
         {
             await follower.StartAsync(async () => (await firstCopy.RunAsync(redis, keys, cluster.Limits, copied))());
             if (keys.KeptKeys.FirstOrDefault() is { } created)
-                throw new ForeignWriteException(new Key(created));
+                throw ForeignWriteException.Collision(new Key(created));
             await clusterChanges.StartAsync(stop);
             await ShowProgressAsync(progress => mirror.LoadAsync(new ProgressStep("index", progress)));
             await FollowAsync(client, follower, request);
@@ -51,7 +51,12 @@ internal sealed class FollowCommand(
         catch (ForeignWriteException e)
         {
             return () =>
-                Printer.PrintFailure("stopped", $"{e.Message} Its write was kept. {RestartAdvice}", json, ExitCodes.Unknown);
+                Printer.PrintFailure(
+                    "stopped",
+                    $"{e.Message} The write in Firecloud was kept. {RestartAdvice}",
+                    json,
+                    ExitCodes.Unknown
+                );
         }
         catch (Exception e) when (firstCopy.HasStartedWriting && IsExpected(e))
         {

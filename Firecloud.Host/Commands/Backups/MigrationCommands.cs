@@ -242,6 +242,7 @@ internal static partial class MigrationCommands
                 var redis = new RedisKeys(session, databases, cluster.Limits)
                 {
                     IsTarget = isExport,
+                    KeepsExistingKeys = !policy.Overwrites,
                     ChecksCounts = policy is { Verifies: true, Follows: false },
                 };
                 // Redis keys have no versions, so importing them never raises the epoch.
@@ -251,7 +252,8 @@ internal static partial class MigrationCommands
                     IsSource = isExport,
                     KeepsExistingKeys = !policy.Overwrites,
                 };
-                var copied = new CopiedKeys($"{policy.StepName} {cluster.ClusterId} {redis.Identity}", Printer.PrintError);
+                var route = $"{policy.StepName} {cluster.ClusterId}";
+                var copied = new CopiedKeys($"{route} {redis.Identity}", $"{route} {redis.Location}", Printer.PrintError);
                 // An export carries back the deletions of imported keys. An import never adopts the keys of an export, which may
                 // belong to other applications.
                 if (isExport)

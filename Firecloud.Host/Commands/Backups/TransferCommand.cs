@@ -45,6 +45,7 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
             Copied = copied,
             DeletablePrefixes = policy.DeletablePrefixes,
             FindsExtraKeys = !policy.OnlyWritesLines,
+            IsFollowed = policy.Follows,
         };
         // Without a comparison, an import can also replace a corrupt collection.
         if (policy is { OnlyWritesLines: true, Overwrites: true })
@@ -126,15 +127,15 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
         if (different > 0 && !policy.Overwrites && !policy.KeepsDifferentKeys)
             yield return $"{Printer.FormatCount(different, "key")} would be replaced. To accept that, add --overwrite.";
         if (transfer.CollidingKeys > 0)
-            yield return $"{Printer.FormatCount(transfer.CollidingKeys, "key")} in the target may belong to another application. "
-                + "To replace them, and to delete the other foreign keys with their prefix, add --delete-extra --delete-foreign "
-                + "PREFIX.";
+            yield return $"{Printer.FormatCount(transfer.CollidingKeys, "key")} in the target may belong to another application "
+                + "that uses the same names. If so, give the applications different databases or prefixes. If not, as after a "
+                + "restart of Redis, add --delete-extra --delete-foreign PREFIX, which also deletes the extra keys with that prefix.";
         if (policy.DeletesExtraKeys && transfer.DeletableKeys > 0 && different + equal + missing == 0)
             yield return "The source has no keys to copy, so --delete-extra would delete all keys. Check the source.";
         if (IsOriginInDoubt(transfer))
-            yield return $"{Printer.FormatCount(transfer.ForeignKeys, "extra key")} may belong to another application, because no "
-                + "earlier copy from this source is known. To keep them, add --ignore-foreign. To delete those that have a "
-                + "prefix, add --delete-foreign PREFIX.";
+            yield return $"{Printer.FormatCount(transfer.ForeignKeys, "extra key")} may belong to another application, or "
+                + "may have been deleted in the source after a copy that is not recorded, such as one before a restart of Redis. To "
+                + "keep them, add --ignore-foreign. To delete those that have a prefix, use --delete-extra --delete-foreign PREFIX.";
         if (!policy.Follows)
             yield break;
         if (transfer.DeletableKeys > 0 && !policy.DeletesExtraKeys)
@@ -147,10 +148,15 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
 
     private long CountUnaccepted(Transfer transfer) => policy.SkipsUnsupported ? 0 : transfer.Count(KeyStatus.Unsupported);
 
-    // Without a list of the copied keys, neither deleting nor keeping an extra key is known to be right.
-    private bool IsOriginInDoubt(Transfer transfer) =>
-        policy is { DeletesExtraKeys: true, DeletablePrefixes: [], IgnoresForeignKeys: false }
-        && transfer is { ForeignKeys: > 0, Copied: not { HasHistory: true } };
+    // Without a complete list of the copied keys, neither deleting nor keeping an extra key is known to be right.
+    private bool IsOriginInDoubt(Transfer transfer)
+    {
+        if (transfer.ForeignKeys == 0 || policy.IgnoresForeignKeys || policy.DeletablePrefixes.Count > 0)
+            return false;
+        return policy.DeletesExtraKeys
+            ? transfer.Copied is not { HasHistory: true, IsIncomplete: false }
+            : policy.Follows && transfer.Copied is { IsIncomplete: true };
+    }
 
     private int PrintChanges(Transfer transfer, long keptKeys, string text)
     {
@@ -162,7 +168,7 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
         var advice = policy.KeepsDifferentKeys
             ? $"The backup's version of {keys} is not restored. "
                 + "To restore it under another name, use --add-prefix with an unused prefix, such as restored:"
-            : $"The source's version of {keys} is not imported. To replace them, add --overwrite.";
+            : $"The source's version of {keys} is not copied. To replace them, add --overwrite.";
         return PrintSummary(transfer, ExitCodes.KeysKept, $"{text}\n{advice}");
     }
 
