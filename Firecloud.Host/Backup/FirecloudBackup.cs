@@ -212,7 +212,7 @@ internal static class FirecloudBackup
     /// </param>
     /// <param name="allowsPartial">True to accept a backup that lacks some shards.</param>
     /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
-    /// <param name="onKept">Receives each key that a client has created meanwhile, or null to replace such keys.</param>
+    /// <param name="onKept">Without <paramref name="overwrite"/>, receives each key that a client has created meanwhile.</param>
     /// <param name="cancellationToken">A token that cancels the restore. Some keys may already have been written.</param>
     /// <exception cref="BackupFileException">The backup file failed verification. Nothing was written.</exception>
     /// <exception cref="FirecloudException">
@@ -258,13 +258,13 @@ internal static class FirecloudBackup
         }
         await new RangeScanReader(client).GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
         var savedEpoch = Math.Max(summary.HighestEpoch, summary.Header.Epoch);
-        var restored = 0L;
+        RestoreTarget? target = null;
         if (!overwrite)
         {
             using var reader = new BackupReader(file);
             var scan = new RangeScanReader(client);
             var stored = scan.ReadAsync(withValues: true, cancellationToken);
-            restored = await RestoreTarget
+            target = await RestoreTarget
                 .CheckAsync(
                     resume ? new ChunkReader(client, cancellationToken).ExpandAsync(stored) : stored,
                     resume ? reader.ReadRecords() : [],
@@ -279,7 +279,7 @@ internal static class FirecloudBackup
                 .RaiseAboveAsync(savedEpoch, cancellationToken)
                 .ConfigureAwait(false);
         }
-        return await ApplyAsync(client, summary, restored, progress, onKept, cancellationToken).ConfigureAwait(false);
+        return await ApplyAsync(client, summary, target, progress, onKept, cancellationToken).ConfigureAwait(false);
     }
 
     // Copies the scanned records to a second temporary file, and replaces each B-tree root with its collection's chunks. Reading
@@ -305,11 +305,11 @@ internal static class FirecloudBackup
         }
     }
 
-    // Writes the records of the backup, and then checks the cluster's key count.
+    // Writes the records of the backup, and then checks the cluster's key count. Without a target, it replaces keys.
     private static async Task<BackupSummary> ApplyAsync(
         FirecloudClient client,
         BackupSummary summary,
-        long restored,
+        RestoreTarget? target,
         IProgress<BulkProgress>? progress,
         Action<byte[]>? onKept,
         CancellationToken cancellationToken
@@ -321,7 +321,9 @@ internal static class FirecloudBackup
         var bytes = 0L;
         using var reader = new BackupReader(summary.File);
         var step = new ProgressStep("restore", progress) { GetFraction = () => (double)bytes / summary.Bytes };
-        var loader = new RecordLoader(client, step, cancellationToken) { OnKept = onKept };
+        var loader = target is null
+            ? new RecordLoader(client, step, cancellationToken)
+            : new RecordLoader(client, step, cancellationToken) { OnKept = onKept, GetExpectedVersion = target.GetVersion };
         try
         {
             await loader.WriteAsync(ReadMissing().ToAsyncEnumerable()).ConfigureAwait(false);
@@ -340,7 +342,7 @@ internal static class FirecloudBackup
                 nonExpiringCount += record.ExpiresAt == 0 ? record.KeyCount : 0;
                 position += record.KeyCount;
                 bytes += record.Size;
-                if (position > restored || record.ExpiresAt != 0)
+                if (target?.IsRestored(position - 1) != true)
                     yield return record;
             }
         }

@@ -1,5 +1,6 @@
 using Firecloud.Client;
 using Firecloud.Client.Bulk;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Backup;
 
@@ -7,8 +8,11 @@ namespace Firecloud.Host.Backup;
 /// Checks whether an interrupted restore can be resumed, by comparing the cluster's data with the backup. A stored progress
 /// marker would not show whether clients have written keys since the interruption.
 /// </summary>
-internal static class RestoreTarget
+internal sealed class RestoreTarget
 {
+    private readonly List<bool> _isRestored = [];
+    private readonly Dictionary<Key, RecordVersion> _outdated = [];
+
     /// <summary>Checks that a cluster contains only unchanged copies of a backup's keys.</summary>
     /// <param name="stored">The cluster's records in key order, with large collections expanded into chunks.</param>
     /// <param name="saved">The records of the backup. If they are not in key order, the check can fail needlessly.</param>
@@ -16,12 +20,8 @@ internal static class RestoreTarget
     /// The minimum epoch of a restored key's version. Keys with a lower epoch must be written again.
     /// </param>
     /// <param name="step">The progress tracker that counts the compared keys.</param>
-    /// <returns>
-    /// The number of keys at the start of the backup that a resumed restore can skip. Each is already stored or has an
-    /// expiration.
-    /// </returns>
     /// <exception cref="FirecloudRefusedException">The cluster contains other data.</exception>
-    public static async Task<long> CheckAsync(
+    public static async Task<RestoreTarget> CheckAsync(
         IAsyncEnumerable<BackupRecord> stored,
         IEnumerable<BackupRecord> saved,
         long minEpoch,
@@ -29,14 +29,13 @@ internal static class RestoreTarget
     )
     {
         using var file = saved.GetEnumerator();
-        var restored = 0L;
-        var hasGap = false;
+        var target = new RestoreTarget();
         var sinceMissing = 0;
         await foreach (var found in stored.ConfigureAwait(false))
         {
             if (found.Offset > 0 && !(file.MoveNext() && IsCopy(found, file.Current)))
                 throw CreateError();
-            for (var order = -1; order < 0 && found.Offset == 0; restored += hasGap ? 0 : 1)
+            for (var order = -1; order < 0 && found.Offset == 0; )
             {
                 order = MoveToNextKey(file) ? file.Current.Key.AsSpan().SequenceCompareTo(found.Key) : 1;
                 // Count the keys since the first missing one. An interrupted restore leaves gaps only among its last writes, so
@@ -45,13 +44,22 @@ internal static class RestoreTarget
                     sinceMissing++;
                 if (order > 0 || sinceMissing > BulkWriter.MaxWritesInFlight || (order == 0 && !IsCopy(found, file.Current)))
                     throw CreateError();
-                hasGap |= file.Current.ExpiresAt == 0 && (order < 0 || found.Version.Ballot.Epoch < minEpoch);
+                var isOutdated = order == 0 && found.Version.Ballot.Epoch < minEpoch;
+                if (isOutdated)
+                    target._outdated[new Key(found.Key)] = found.Version;
+                target._isRestored.Add(order == 0 && !isOutdated);
             }
             step.Add(found.KeyCount, found.Size);
         }
         step.Complete();
-        return restored;
+        return target;
     }
+
+    /// <summary>Returns true if the key at a zero-based position of the backup need not be written again.</summary>
+    public bool IsRestored(long position) => position < _isRestored.Count && _isRestored[(int)position];
+
+    /// <summary>Returns the version that a key to be written has had during the check, which is none if it was absent.</summary>
+    public RecordVersion GetVersion(byte[] key) => _outdated.GetValueOrDefault(new Key(key), RecordVersion.None);
 
     private static bool MoveToNextKey(IEnumerator<BackupRecord> file)
     {

@@ -16,6 +16,9 @@ internal sealed record BackupAge(string Address, long UnixMs, long NowMs)
 
     private static readonly TimeSpan ReadTimeout = TimeSpan.FromSeconds(1);
 
+    // Only a restore, or the import of an export, raises the epoch this far.
+    private bool IsRestored { get; init; }
+
     private TimeSpan Age => TimeSpan.FromMilliseconds(Math.Max(0, NowMs - UnixMs));
 
     /// <summary>Reads the time, and returns null if the cluster does not serve the key or the client may not read it.</summary>
@@ -27,6 +30,9 @@ internal sealed record BackupAge(string Address, long UnixMs, long NowMs)
         var result = await client.RunAsync(key, Operation.Get, ReadTimeout, stop);
         return result.Kind == ResultKind.Done
             ? new BackupAge(serving.Address, LastBackup.DecodeUnixMs(result.Value), client.Time.UnixMs())
+            {
+                IsRestored = serving.Epoch >= Epochs.RestoreJump,
+            }
             : null;
     }
 
@@ -38,9 +44,17 @@ internal sealed record BackupAge(string Address, long UnixMs, long NowMs)
                 $"Last backup: {DateTimeOffset.FromUnixTimeMilliseconds(UnixMs):u} ({(long)Age.TotalHours} h {Age.Minutes} min ago)."
             );
 
-    /// <summary>Reports an old backup as a notice, because the schedule of the backups is unknown.</summary>
+    /// <summary>Reports an old or missing backup as a notice, because the schedule of the backups is unknown.</summary>
     public IEnumerable<Finding> FindProblems()
     {
+        if (UnixMs == 0 && IsRestored)
+            yield return new Finding(
+                Address,
+                "The cluster has restored data, but has never been backed up.",
+                "Take a backup. To take over the restic repository of the previous cluster, run 'firecloud backup - --restic "
+                    + "--replaces OLD_ID -- restic' once, as docs/operations/backups.md describes.",
+                IsNotice: true
+            );
         if (UnixMs != 0 && Age.TotalHours > MaxAgeHours)
             yield return new Finding(
                 Address,

@@ -107,6 +107,20 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
     }
 
     [Fact]
+    public async Task Restore_and_doctor_ask_for_a_backup_of_the_restored_cluster()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        var target = $"--node {cluster.GetEndpoint(0)}";
+        Assert.DoesNotMatch("never been backed up", (await RunAsync(0, $"firecloud doctor {target}")).Output);
+
+        var restored = await RunAsync(0, $"firecloud backup - | firecloud restore - {target}; firecloud doctor {target}");
+        var saved = await RunAsync(0, $"firecloud backup backups {target}; firecloud doctor {target}");
+
+        Assert.Matches("(?s)Take a new backup.*--replaces.*never been backed up.*--replaces", restored.Output);
+        Assert.DoesNotMatch("never been backed up", saved.Output);
+    }
+
+    [Fact]
     public async Task Backup_verify_and_restore_use_standard_streams()
     {
         await node.Client.PutAsync("k", "saved");

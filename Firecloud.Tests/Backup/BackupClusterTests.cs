@@ -340,6 +340,24 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await FirecloudBackup.RestoreAsync(client, file, resume: true);
         Assert.Equal(500, await client.CountAsync(KeyRange.All));
         Assert.Equal(first!.Version, (await client.GetAsync("k000"))!.Version);
+
+        await client.DeleteAsync("k499");
+        var creation = new StepObserver("compare", report =>
+        {
+            if (report.Fraction == 1)
+                client.PutAsync("k499", "created").GetAwaiter().GetResult();
+        });
+        List<byte[]> kept = [];
+        await FirecloudBackup.RestoreAsync(
+            client,
+            file,
+            ignoreVersions: true,
+            resume: true,
+            progress: creation,
+            onKept: kept.Add
+        );
+        Assert.Equal("k499"u8.ToArray(), Assert.Single(kept));
+        Assert.Equal("created", (await client.GetAsync("k499"))!.Text);
     }
 
     [Fact, Trait("Category", "Extended")]

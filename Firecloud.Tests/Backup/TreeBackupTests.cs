@@ -116,6 +116,10 @@ public sealed class TreeBackupTests : IDisposable
         AssertEqual(Samples, await ExportAsync(client));
         Assert.Equal(kept.Version, (await GetRootAsync(client, "List2100")).Version);
 
+        await FirecloudBackup.RestoreAsync(client, file, resume: true, onKept: _ => Assert.Fail("No client has written a key."));
+        AssertEqual(Samples, await ExportAsync(client));
+        Assert.True((await GetRootAsync(client, "List2100")).Version.Ballot.Epoch >= Epochs.RestoreJump);
+
         var changed = Create("List2100", ValueKind.List, 2100).ToArray();
         changed[^1].Value[HashValue.LengthBytes]++;
         await ImportAsync(client, changed);

@@ -112,10 +112,10 @@ public sealed class BulkOperationTests
     [Fact]
     public async Task RestoreTarget_refuses_to_resume_if_a_missing_key_cannot_have_been_in_flight_at_the_interruption()
     {
-        Assert.Equal(0, await CheckWithoutFirstKeyAsync(BulkWriter.MaxWritesInFlight));
+        Assert.False((await CheckWithoutFirstKeyAsync(BulkWriter.MaxWritesInFlight)).IsRestored(0));
         await Assert.ThrowsAsync<FirecloudRefusedException>(() => CheckWithoutFirstKeyAsync(BulkWriter.MaxWritesInFlight + 1));
 
-        Task<long> CheckWithoutFirstKeyAsync(int count) =>
+        Task<RestoreTarget> CheckWithoutFirstKeyAsync(int count) =>
             RestoreTarget.CheckAsync(Create(count, 5).Skip(1).ToAsyncEnumerable(), Create(count, 1), 0, _step);
 
         static IEnumerable<BackupRecord> Create(int count, uint epoch) =>
@@ -162,24 +162,28 @@ public sealed class BulkOperationTests
 
     // The backup contains the keys b, d, f and h, of which d expires.
     [Theory]
-    [InlineData("", 0, 0L)]
-    [InlineData("bf", 0, 3L)]
-    [InlineData("bdh", 0, 2L)]
-    [InlineData("bdfh", 0, 4L)]
-    [InlineData("bdfh", 6, 0L)]
+    [InlineData("", 0, "bdfh")]
+    [InlineData("bf", 0, "dh")]
+    [InlineData("bdh", 0, "f")]
+    [InlineData("bdfh", 0, "")]
+    [InlineData("bdfh", 6, "bdfh")]
     [InlineData("bc", 0, null)]
     [InlineData("bi", 0, null)]
-    public async Task RestoreTarget_resumes_at_the_first_missing_key_and_refuses_other_keys(
+    public async Task RestoreTarget_selects_the_missing_and_outdated_keys_and_refuses_other_keys(
         string keys,
         int minEpoch,
-        long? expected
+        string? expected
     )
     {
         var check = RestoreTarget.CheckAsync(Create(keys, 5).ToAsyncEnumerable(), Create("bdfh", 1), minEpoch, _step);
         if (expected is null)
+        {
             await Assert.ThrowsAsync<FirecloudRefusedException>(() => check);
-        else
-            Assert.Equal(expected, await check);
+            return;
+        }
+        var target = await check;
+        Assert.Equal(expected, string.Concat("bdfh".Where((_, position) => !target.IsRestored(position))));
+        Assert.All(expected, name => Assert.Equal(keys.Contains(name), !target.GetVersion([(byte)name]).IsNone));
 
         static IEnumerable<BackupRecord> Create(string names, uint epoch) =>
             names.Select(name => new BackupRecord([(byte)name], [], new(new(epoch, 1, 0, 0), 1), name == 'd' ? 1 : 0));

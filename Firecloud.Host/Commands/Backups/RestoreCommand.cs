@@ -10,6 +10,10 @@ namespace Firecloud.Host.Commands.Backups;
 /// <summary>Defines the <c>restore</c> command, which restores a whole backup, one cell, or selected keys.</summary>
 internal static class RestoreCommand
 {
+    private const string NextStep =
+        "Take a new backup. If this cluster replaces one whose backups go to restic, they are refused until you run once: "
+        + "firecloud backup - --restic --replaces OLD_ID -- restic";
+
     private static readonly Argument<string> File = new("FILE") { Description = "The backup file, or - for standard input." };
     private static readonly Option<string?> Prefix = new("--prefix")
     {
@@ -81,6 +85,8 @@ internal static class RestoreCommand
             ConcurrentQueue<byte[]> kept = [];
             var summary = await BackupStreams.ReadAsync(parsed.GetValue(File)!, RestoreFileAsync, stop);
             var text = $"Restored {BackupCommands.FormatSize(summary)} from {summary.File}";
+            if (parsed.GetValue(Cell) is null)
+                text += $"\n{NextStep}";
             return () =>
             {
                 var isJson = parsed.GetValue(ClientCommands.JsonOption);
@@ -105,7 +111,7 @@ internal static class RestoreCommand
                         parsed.GetValue(Resume),
                         parsed.GetValue(Partial),
                         progress,
-                        parsed.GetValue(Overwrite) || parsed.GetValue(Resume) ? null : kept.Enqueue,
+                        kept.Enqueue,
                         stop
                     );
         });
