@@ -38,9 +38,13 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
         );
         var chunks = new ChunkValidator();
         var markers = new ExportMarkers();
+        var isEmpty = true;
         while (await lines.ReadLineAsync(stop).ConfigureAwait(false) is { } line)
         {
-            if (line.Span.Trim(" \t"u8).IsEmpty || markers.TryRead(line.Span, lines.LineNumber))
+            if (line.Span.Trim(" \t"u8).IsEmpty)
+                continue;
+            isEmpty = false;
+            if (markers.TryRead(line.Span, lines.LineNumber))
                 continue;
             var record = FirecloudLines.Read(line, lines.LineNumber);
             if (record.ExpiresAt is >= MinTimeInSeconds and < MaxTimeInSeconds)
@@ -57,9 +61,9 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
         }
         if (markers.EndError is { } interrupted)
             throw new ImportLineException(lines.LineNumber, interrupted);
-        // An export that cannot connect prints nothing. An empty file can be the export of an empty cluster of version 1.2.
-        if (lines.LineNumber == 0 && !input.CanSeek)
-            throw new BackupFileException("The input is empty. Check the command that produces it.");
+        // An export that cannot connect prints nothing.
+        if (isEmpty)
+            throw new BackupFileException("The input is empty. Check the command that has produced it.");
         if (chunks.EndError is { } incomplete)
             throw new ImportLineException(lines.LineNumber, $"{incomplete} The input may be truncated.");
     }
