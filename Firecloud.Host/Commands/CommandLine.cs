@@ -127,7 +127,7 @@ internal static class CommandLine
     private static void CheckNotSecondValue(Command command, string option, string operand)
     {
         var isRepeatable = command.Options.Any(o => o.Name == option && o.ValueType.IsArray);
-        if (isRepeatable && command.Name is "init" or "new-certificate")
+        if (isRepeatable && command.Arguments is [.., MachineListArgument])
             throw new BadInputException(
                 $"{option} takes one value, but '{operand}' follows it. Repeat the option, enclose a value with spaces in quotes, "
                     + "and list the machines before the options."

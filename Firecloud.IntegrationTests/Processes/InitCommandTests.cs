@@ -58,6 +58,8 @@ public sealed class InitCommandTests : IDisposable
             "shop read shop:",
             "--tls-name",
             "db.example.com",
+            "--tls-name",
+            "*.db.example.org",
             "--backup-repository",
             "/r",
             "--backup-variable",
@@ -79,6 +81,7 @@ public sealed class InitCommandTests : IDisposable
         );
         var first = LoadTrustedCertificate();
         Assert.True(first.MatchesHostname("db.example.com"));
+        Assert.True(first.MatchesHostname("a.db.example.org"));
 
         Assert.Equal(0, (await Command.RunAsync(Command.Host("new-certificate", _directory, "127.0.0.2"))).ExitCode);
         Assert.NotEqual(first.Thumbprint, LoadTrustedCertificate().Thumbprint);
@@ -110,6 +113,18 @@ public sealed class InitCommandTests : IDisposable
         Assert.Matches(errors, run.Errors);
         var configs = Directory.GetDirectories(_directory).Order().Select(d => ConfigFiles.Read($"{d}/firecloud.conf"));
         Assert.Equal(exitCode == 0 ? zones : "", string.Join(',', configs.Select(c => NodeSettings.From(c).Control.Zone)));
+    }
+
+    [Theory]
+    [InlineData("--data", "/var/lib/firecloud/a", "^$")]
+    [InlineData("--data", "/mnt/disk/a", "systemctl edit firecloud'")]
+    [InlineData("--backup-repository", "/mnt/backups", "systemctl edit firecloud-backup'")]
+    [InlineData("--backup-repository", "sftp:host:/backups", "/etc/firecloud-backup/.ssh")]
+    public async Task Init_prints_the_steps_that_the_systemd_sandbox_requires(string option, string value, string errors)
+    {
+        var run = await Command.RunAsync(Command.Host("init", _directory, "a", option, value));
+        Assert.Equal(0, run.ExitCode);
+        Assert.Matches(errors, run.Errors);
     }
 
     [Fact]
@@ -167,6 +182,7 @@ public sealed class InitCommandTests : IDisposable
     [InlineData("has an invalid port. Specify a port from 1 to 65535", "{0}/new", "a:b")]
     [InlineData("is not a pattern", "{0}/new", "a", "--user", "shop write shop:*")]
     [InlineData("takes one value, but 'read' follows it", "{0}/new", "a", "--user", "shop", "read")]
+    [InlineData("is not a valid host name", "{0}/new", "a", "--tls-name", "*.*.example.com")]
     [InlineData("name only one access level", "{0}/new", "a", "--user", "shop read write")]
     [InlineData("must be an absolute path", "{0}/new", "a", "--backup-repository", "https://s3.example.com/b")]
     [InlineData("is reserved or appears twice", "{0}/new", "a", "--user", "backup")]

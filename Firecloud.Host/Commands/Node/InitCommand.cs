@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Akka.Configuration;
+using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Cells;
 using Firecloud.Transport.Settings;
@@ -14,11 +15,10 @@ internal static class InitCommand
         Description = "The output directory. It must be empty or not exist.",
     };
 
-    private static readonly Argument<string[]> MachinesArgument = new("MACHINE …")
+    private static readonly MachineListArgument MachinesArgument = new()
     {
         Description =
             $"The address (host or host:port) of each machine, as reachable from the other machines. The default port is {MachineAddresses.DefaultPort}. The first machine is the master, which breaks ties if the number of machines is even.",
-        Arity = ArgumentArity.OneOrMore,
     };
 
     private static readonly Option<string?> DataDirectoryOption = new("--data")
@@ -102,10 +102,29 @@ internal static class InitCommand
         }
         if (Zones.FindCriticalZone([.. plan.Zones.Zip(plan.Votes)]) is { } critical)
             Printer.PrintError($"Warning: no quorum remains if zone '{critical}' fails. {Zones.Remedy}");
+        foreach (var step in GetSandboxSteps(plan, parseResult.GetValue(BackupRepositoryOption)))
+            Printer.PrintError(step);
         // Print the directory names only after all files have been written. A failure to print causes exit code 6, which
         // promises that the command completed and that only its output was lost.
         plan.Directories.ForEach(Console.WriteLine);
         return ExitCodes.Success;
+    }
+
+    // Returns what the systemd units need in addition, because they hide most of the file system.
+    private static IEnumerable<string> GetSandboxSteps(ClusterPlan plan, string? repository)
+    {
+        if (MachineAddresses.IsLoopback(plan.Members[0]))
+            yield break;
+        if (plan.DataDirectory?.StartsWith("/var/lib/firecloud/", StringComparison.Ordinal) == false)
+            yield return "firecloud.service can store data only in a subdirectory of /var/lib/firecloud. Mount the disk there and "
+                + "omit --data. Otherwise, make the user firecloud the owner of the data directory's parent, and add that parent "
+                + "to ReadWritePaths with 'systemctl edit firecloud'.";
+        if (repository?.StartsWith("sftp:", StringComparison.Ordinal) == true)
+            yield return "firecloud-backup.service cannot read /root or /home. Put its SSH key and known_hosts in "
+                + "/etc/firecloud-backup/.ssh, with the owner firecloud-backup.";
+        if (Path.IsPathRooted(repository) || repository?.StartsWith("local:", StringComparison.Ordinal) == true)
+            yield return "firecloud-backup.service cannot write to a local repository. Make the user firecloud-backup its owner, and "
+                + "add it to ReadWritePaths with 'systemctl edit firecloud-backup'.";
     }
 
     private static ClusterPlan CreatePlan(ParseResult parseResult, string root)

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Akka.Configuration;
+using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Files;
 
@@ -13,10 +14,9 @@ internal static class NewCertificateCommand
         Description = "The directory that init has written, with the files ca.crt and ca.key.",
     };
 
-    private static readonly Argument<string[]> MachinesArgument = new("MACHINE …")
+    private static readonly MachineListArgument MachinesArgument = new()
     {
         Description = "The address of each machine, as for init.",
-        Arity = ArgumentArity.OneOrMore,
     };
 
     /// <summary>Gets the option that adds names to the certificates.</summary>
@@ -24,7 +24,7 @@ internal static class NewCertificateCommand
         new("--tls-name")
         {
             Description =
-                "A further host name or IP address for the certificate of every machine, such as that of a load balancer. The option can be repeated.",
+                "A further host name, wildcard name or IP address for the certificate of every machine, such as that of a load balancer. The option can be repeated.",
             HelpName = "HOST",
         };
 
@@ -58,7 +58,12 @@ internal static class NewCertificateCommand
     /// <summary>Returns the validated values of <see cref="NamesOption"/>.</summary>
     /// <exception cref="ConfigurationException">A value is not a host name or an IP address.</exception>
     public static List<string> GetNames(ParseResult parseResult) =>
-        [.. (parseResult.GetValue(NamesOption) ?? []).Select(name => MachineAddresses.Parse([name])[0].Host)];
+        [.. (parseResult.GetValue(NamesOption) ?? []).Select(ParseName)];
+
+    private static string ParseName(string name) =>
+        name is ['*', '.', .. var domain] && Uri.CheckHostName(domain) == UriHostNameType.Dns
+            ? name
+            : MachineAddresses.Parse([name])[0].Host;
 
     private static List<string> Issue(ParseResult parseResult)
     {
