@@ -155,10 +155,10 @@ internal sealed class SettingsReloader : IDisposable
     // A reload never enables or disables a security feature, so that a truncated file cannot leave the node unprotected.
     private static (string Name, object Value)[] GetFixedSettings(NodeSettings settings) =>
         [
-            ("firecloud.security.secrets", settings.Access.HasSecret),
             ("firecloud.security.tls.certificate", settings.Security.Certificate.Length > 0),
             ("firecloud.security.tls.client-ca", settings.Security.ClientCa.Length > 0),
             ("firecloud.security.tls.client-crl", settings.Security.ClientCrl.Length > 0),
+            ("firecloud.security.secrets", settings.Access.HasSecret),
             ("firecloud.security.tls.subject-is-user", settings.Security.SubjectIsUser),
             ("firecloud.security.anonymous-access", settings.Access.Anonymous.Level),
             ("firecloud.security.protected-mode", settings.Security.IsProtected),
@@ -227,6 +227,10 @@ internal sealed class SettingsReloader : IDisposable
             throw new ConfigurationException(
                 "firecloud.security.users is missing, which would allow unnamed client secrets to write every key. "
                     + "To remove all users, set it to []."
+            );
+        if (next.Security.HasUserList && !_initial.Access.HasSecret)
+            throw new ConfigurationException(
+                "firecloud.security.users cannot be added to a node that has started without a secret. Restart the node."
             );
         if (GetFixedSettings(next).Except(GetFixedSettings(_initial)).FirstOrDefault().Name is { } name)
             throw new ConfigurationException(

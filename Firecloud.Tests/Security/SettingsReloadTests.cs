@@ -142,6 +142,14 @@ public sealed class SettingsReloadTests
         Assert.Contains("unnamed client secrets", error.Message, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task Reload_names_the_users_when_they_are_added_to_a_node_without_a_secret()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        var error = Assert.Throws<ConfigurationException>(() => Reload(cluster, Hocon("app - read")));
+        Assert.StartsWith("firecloud.security.users cannot be added", error.Message, StringComparison.Ordinal);
+    }
+
     [Theory]
     [InlineData("status", false)]
     [InlineData("write", false)]
