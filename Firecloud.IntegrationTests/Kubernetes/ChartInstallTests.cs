@@ -30,10 +30,7 @@ public sealed class ChartInstallTests
         using var directory = new WorkDirectory();
         var (chart, set) = isSubchart ? (CreateParentChart(directory), "--set=firecloud.") : (Chart.SourceDirectory, "--set=");
         await using var kubernetes = new KubernetesServers();
-        await kubernetes.WaitUntilReadyAsync();
-        kubernetes.StartControllers();
-        await kubernetes.AddWorkersAsync("abc");
-        await AddVolumesAsync(kubernetes);
+        await PrepareAsync(kubernetes, maxCells: 1);
         string[] release = ["shop", chart, "--wait", "--render-subchart-notes", $"{set}image.repository=firecloud"];
 
         var notes = await RunHelmAsync(kubernetes, ["install", .. release]);
@@ -47,11 +44,7 @@ public sealed class ChartInstallTests
     public async Task Upgrade_restores_a_backup_once_and_enlarges_the_volumes_without_replacing_a_pod()
     {
         await using var kubernetes = new KubernetesServers();
-        await kubernetes.WaitUntilReadyAsync();
-        kubernetes.StartControllers();
-        await kubernetes.AddWorkersAsync("abc");
-        await AddVolumesAsync(kubernetes);
-        await RunHelmAsync(kubernetes, "install", "db", Chart.SourceDirectory, "--wait", "--set=image.repository=firecloud");
+        await InstallAsync(kubernetes);
         string[] upgrade = ["upgrade", "db", Chart.SourceDirectory, "--reuse-values"];
         string[] members = ["db-0", "db-1", "db-2", "db-3"];
         string[] getPodIds = ["get", "pod", .. members, "-o=jsonpath={.items[*].metadata.uid}"];
@@ -85,11 +78,7 @@ public sealed class ChartInstallTests
     public async Task Update_replaces_a_ready_pod_only_after_all_members_have_been_ready_for_30_seconds()
     {
         await using var kubernetes = new KubernetesServers();
-        await kubernetes.WaitUntilReadyAsync();
-        kubernetes.StartControllers();
-        await kubernetes.AddWorkersAsync("abc");
-        await AddVolumesAsync(kubernetes);
-        await RunHelmAsync(kubernetes, "install", "db", Chart.SourceDirectory, "--wait", "--set=image.repository=firecloud");
+        await InstallAsync(kubernetes);
         await SetMasterStatusAsync(Ready.Replace("True", "False", StringComparison.Ordinal), available: 3);
 
         var upgrade = await kubernetes.RunHelmAsync(
@@ -146,11 +135,7 @@ public sealed class ChartInstallTests
     public async Task Chart_scales_to_the_configured_cell_count_and_deletes_pods_only_after_they_are_drained()
     {
         await using var kubernetes = new KubernetesServers();
-        await kubernetes.WaitUntilReadyAsync();
-        kubernetes.StartControllers();
-        await kubernetes.AddWorkersAsync("abc");
-        await AddVolumesAsync(kubernetes, cells: 3);
-        await RunHelmAsync(kubernetes, "install", "db", Chart.SourceDirectory, "--wait", "--set=image.repository=firecloud");
+        await InstallAsync(kubernetes, maxCells: 3);
         string[] upgrade = ["upgrade", "db", Chart.SourceDirectory, "--reuse-values"];
 
         await ScaleAsync(3);
@@ -203,6 +188,20 @@ public sealed class ChartInstallTests
             Assert.True(run.ExitCode == 0, $"{run}");
             return run.Output.Trim();
         }
+    }
+
+    private static async Task PrepareAsync(KubernetesServers kubernetes, int maxCells)
+    {
+        await kubernetes.WaitUntilReadyAsync();
+        kubernetes.StartControllers();
+        await kubernetes.AddWorkersAsync("abc");
+        await AddVolumesAsync(kubernetes, maxCells);
+    }
+
+    private static async Task InstallAsync(KubernetesServers kubernetes, int maxCells = 1)
+    {
+        await PrepareAsync(kubernetes, maxCells);
+        await RunHelmAsync(kubernetes, "install", "db", Chart.SourceDirectory, "--wait", "--set=image.repository=firecloud");
     }
 
     // Simulates the Job that adds and removes cells. Its kubectl commands really run, but its firecloud commands are faked,
@@ -301,7 +300,7 @@ public sealed class ChartInstallTests
         }
     }
 
-    private static async Task AddVolumesAsync(KubernetesServers kubernetes, int cells = 1)
+    private static async Task AddVolumesAsync(KubernetesServers kubernetes, int cells)
     {
         const string StorageClass = """
             {
