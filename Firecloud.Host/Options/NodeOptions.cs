@@ -84,6 +84,7 @@ internal static class NodeOptions
         ISet<string>? opened = null
     )
     {
+        EnvironmentSettings.RejectMisspelledNames(GetVariables());
         var variables = ReadEnvironment();
         if (
             file is null == (legacyArguments.Length == 0)
@@ -111,13 +112,10 @@ internal static class NodeOptions
     }
 
     /// <summary>Reads the settings from the environment variables of this process.</summary>
-    public static IReadOnlyList<SettingsLayer> ReadEnvironment() =>
-        EnvironmentSettings.Read(
-            Environment
-                .GetEnvironmentVariables()
-                .Cast<DictionaryEntry>()
-                .Select(v => KeyValuePair.Create($"{v.Key}", $"{v.Value}"))
-        );
+    public static IReadOnlyList<SettingsLayer> ReadEnvironment() => EnvironmentSettings.Read(GetVariables());
+
+    private static IEnumerable<KeyValuePair<string, string>> GetVariables() =>
+        Environment.GetEnvironmentVariables().Cast<DictionaryEntry>().Select(v => KeyValuePair.Create($"{v.Key}", $"{v.Value}"));
 
     private static Config Reload(ParseResult parseResult, string file, ISet<string> opened)
     {

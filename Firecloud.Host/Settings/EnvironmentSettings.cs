@@ -13,8 +13,8 @@ internal static partial class EnvironmentSettings
 {
     private static readonly string[] Prefixes = ["FIRECLOUD__", "AKKA__"];
 
-    // The sections in which an ignored variable would leave the node unprotected, or put its data in another place.
-    private static readonly string[] CriticalSections = ["security", "storage"];
+    // The variables of the scripts whose names resemble a setting.
+    private static readonly string[] OtherVariables = ["FIRECLOUD_VOTES"];
 
     /// <summary>
     /// Returns one settings layer for each environment variable that starts with <c>FIRECLOUD__</c> or <c>AKKA__</c>.
@@ -24,39 +24,52 @@ internal static partial class EnvironmentSettings
     /// A variable has an invalid value or does not match a known setting. For an unknown setting, the message suggests the most
     /// similar name.
     /// </exception>
-    public static IReadOnlyList<SettingsLayer> Read(IEnumerable<KeyValuePair<string, string>> variables)
-    {
-        var all = variables.ToList();
-        // Check for misspellings only if a variable names a critical section. The check parses the default settings, which would
-        // slow down the startup of every client command.
-        if (all.Exists(v => CriticalSections.Any(section => v.Key.Contains(section, StringComparison.OrdinalIgnoreCase))))
-            RejectMisspelledNames([.. all.Select(v => IndexSuffixPattern().Replace(v.Key, ""))]);
-        return
+    public static IReadOnlyList<SettingsLayer> Read(IEnumerable<KeyValuePair<string, string>> variables) =>
         [
-            .. all.Where(v => Prefixes.Any(b => v.Key.StartsWith(b, StringComparison.Ordinal)))
+            .. variables
+                .Where(v => Prefixes.Any(b => v.Key.StartsWith(b, StringComparison.Ordinal)))
                 .OrderBy(v => v.Key.Length)
                 .ThenBy(v => v.Key, StringComparer.Ordinal)
                 // Combine NAME__0, NAME__1 and so on into one list, following the .NET configuration convention.
                 .GroupBy(v => IndexSuffixPattern().Replace(v.Key, ""))
                 .Select(g => Read(g.Key, string.Join(',', g.Select(v => v.Value)), isNumbered: g.Any(v => v.Key != g.Key))),
         ];
-    }
 
-    // Rejects a critical variable whose name is misspelled only in its case or underscores, and would otherwise be ignored.
-    private static void RejectMisspelledNames(List<string> names)
+    /// <summary>
+    /// Rejects a variable that <see cref="Read(IEnumerable{KeyValuePair{string, string}})"/> ignores although it names a setting,
+    /// with the wrong case or underscores or without its section. The variable is accepted if the correct one is also set.
+    /// </summary>
+    /// <exception cref="ConfigurationException">A variable is misspelled.</exception>
+    public static void RejectMisspelledNames(IEnumerable<KeyValuePair<string, string>> variables)
     {
-        var criticalVariables = CriticalSections
-            .SelectMany(section => UnknownKeys.GetPaths(NodeSettings.Reference, $"firecloud.{section}"))
-            .Select(path => path.ToUpperInvariant().Replace(".", "__", StringComparison.Ordinal).Replace('-', '_'));
-        foreach (var expected in criticalVariables.Except(names))
+        // Kubernetes sets FIRECLOUD_CONTROL_PORT=udp://… for a Service with the name firecloud-control.
+        var names = variables
+            .Where(v => v.Key.StartsWith("firecloud", StringComparison.OrdinalIgnoreCase) && !ServiceLink().IsMatch(v.Value))
+            .Select(v => IndexSuffixPattern().Replace(v.Key, ""))
+            .Except(OtherVariables)
+            .ToList();
+        foreach (var name in names.Where(name => !name.StartsWith("FIRECLOUD__", StringComparison.Ordinal)))
         {
-            if (names.Find(name => GetLetters(name) == GetLetters(expected)) is { } misspelled)
+            var expected = UnknownKeys
+                .GetPaths(NodeSettings.Reference, "firecloud")
+                .Where(path => GetShortPaths(path).Any(each => GetLetters($"firecloud.{each}") == GetLetters(name)))
+                .Select(path => path.ToUpperInvariant().Replace(".", "__", StringComparison.Ordinal).Replace('-', '_'))
+                .ToList();
+            if (expected.Count > 0 && !expected.Intersect(names).Any())
                 throw new ConfigurationException(
-                    $"The environment variable {misspelled} does not match a setting. Rename it to {expected}."
+                    $"The environment variable {name} does not match a setting. Rename it to {string.Join(" or ", expected)}."
                 );
         }
 
-        static string GetLetters(string name) => string.Concat(name.Where(char.IsAsciiLetter)).ToUpperInvariant();
+        static string GetLetters(string name) => string.Concat(name.Where(char.IsAsciiLetterOrDigit)).ToUpperInvariant();
+    }
+
+    // Returns a path without its leading sections. Other programs have variables with one common word, such as FIRECLOUD_PORT.
+    private static IEnumerable<string> GetShortPaths(string path)
+    {
+        var parts = path.Split('.');
+        var isWordDistinct = parts is [_, _] or [_, "security" or "storage", _] || parts[^1].Contains('-');
+        return Enumerable.Range(1, parts.Length - (isWordDistinct ? 1 : 2)).Select(start => string.Join('.', parts[start..]));
     }
 
     private static SettingsLayer Read(string name, string value, bool isNumbered)
@@ -107,6 +120,9 @@ internal static partial class EnvironmentSettings
 
     [GeneratedRegex(@"^\s*\[[0-9A-Fa-f:]+\]:")]
     private static partial Regex StartsWithIPv6Address();
+
+    [GeneratedRegex("^(tcp|udp|sctp)://")]
+    private static partial Regex ServiceLink();
 
     [GeneratedRegex("__[0-9]+$")]
     private static partial Regex IndexSuffixPattern();

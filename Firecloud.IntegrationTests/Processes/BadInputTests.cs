@@ -57,6 +57,16 @@ public sealed class BadInputTests
     }
 
     [Theory]
+    [InlineData("FIRECLOUD__LIMITS__VALUE", "4", "firecloud.limits.value = 4: the unit is missing")]
+    [InlineData("FIRECLOUD_DATA_DIR", "/data", "Rename it to FIRECLOUD__STORAGE__DATA_DIR")]
+    public async Task Config_exits_with_code_2_if_a_node_would_refuse_the_settings(string name, string value, string error)
+    {
+        var run = await Command.RunAsync(Command.Host("config", "0", "127.0.0.1:1").WithEnvironment([new(name, value)]));
+        Assert.Equal(2, run.ExitCode);
+        Assert.Contains(error, run.Errors, StringComparison.Ordinal);
+    }
+
+    [Theory]
     [InlineData("", "Specify the node configuration", "--help")]
     [InlineData("--config nowhere.conf", "nowhere.conf does not exist", "Specify the path of a HOCON file")]
     [InlineData("serve --config nowhere.conf", "nowhere.conf does not exist", "Specify the path of a HOCON file")]

@@ -11,7 +11,7 @@ public sealed class RandomCollectionTests
     private const int CommandsPerPipeline = 10;
 
     // The small value limit makes collections span many B-tree pages, because the page size is a quarter of that limit.
-    internal const string Settings = "firecloud { limits.value = 512, request-timeout = 60 s, resp.scripts.max-time = 60 s }";
+    internal const string Settings = "firecloud { limits.value = 512 B, request-timeout = 60 s, resp.scripts.max-time = 60 s }";
 
     // Maps each lower-case placeholder in a command template to its possible values. All members of the sorted set "l" have the
     // same score, because Redis defines lexicographic ranges only for such sets.

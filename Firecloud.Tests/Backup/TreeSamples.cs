@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Backup;
 /// <summary>Creates, reads and corrupts collections that are stored as B-trees.</summary>
 internal static class TreeSamples
 {
-    public const string SmallPages = "firecloud.limits { value = 512, transaction = 64 KiB }";
+    public const string SmallPages = "firecloud.limits { value = 512 B, transaction = 64 KiB }";
 
     public static readonly ValueKind[] Kinds = [ValueKind.List, ValueKind.HashTree, ValueKind.SetTree, ValueKind.SortedSetTree];
 

@@ -20,7 +20,7 @@ public sealed class SingleNodeFixture : IAsyncLifetime
 
     public async Task InitializeAsync()
     {
-        Cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.limits.value = 1000", [1], Clock);
+        Cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.limits.value = 1000 B", [1], Clock);
         Remote = await FirecloudClient.ConnectAsync($"{Cluster.GetEndpoint(0)},connectTimeout=20s");
         Local = FirecloudClient.For(Cluster.System(0));
     }

@@ -85,7 +85,7 @@ public sealed class ExpiryTests
     [Fact]
     public async Task Concurrent_updates_through_all_nodes_are_each_applied_exactly_once()
     {
-        await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.limits.value = 400");
+        await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.limits.value = 400 B");
         var append = Operation.FromUpdate(new Update { Change = UpdateChange.Append }, "x"u8.ToArray());
         var appended = await Task.WhenAll(Enumerable.Range(0, 400).Select(i => cluster.RunAsync(i % 4, "text", append)));
         Assert.Equal(Enumerable.Range(1, 400).Select(i => (long)i), appended.Select(r => r.Number).Order());

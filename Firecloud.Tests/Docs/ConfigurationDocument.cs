@@ -54,13 +54,14 @@ internal static class ConfigurationDocument
 
             | Kind | Units | Without a unit |
             | --- | --- | --- |
-            | Size | `B`. `kB`, `MB`, `GB` and `TB` are powers of 1000. `KiB`, `MiB`, `GiB` and `TiB`, or `K`, `M`, `G` and `T`, are powers of 1024. | Bytes |
+            | Size | `B`. `kB`, `MB`, `GB` and `TB` are powers of 1000. `KiB`, `MiB`, `GiB` and `TiB`, or `K`, `M`, `G` and `T`, are powers of 1024. | Bytes, but an error from 1 to 9999 if the setting also allows that many kilobytes |
             | Duration | `ms`, `s` or `sec`, `m` or `min`, `h`, `d`, and the full words | An error, except for `0` |
 
             ### Validation
 
             A node does not start if a setting is unknown, has the wrong type or is out of range. It also refuses an empty
-            variable for a list or a TLS setting, and a security or storage variable with the wrong case or single underscores.
+            variable for a list or a TLS setting, and a variable that names a setting with the wrong case, with single
+            underscores or without its section, such as `FIRECLOUD_DATA_DIR`. `firecloud config` runs the same checks.
             The error names the file and the line, or the variable. A data directory must not contain quotes, `~` or `$NAME`.
             Nodes that differ in `members`, `votes` or `shards` do not join each other.
 

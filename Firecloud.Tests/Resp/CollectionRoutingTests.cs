@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Resp;
 
 public sealed class CollectionRoutingTests
 {
-    private const string SmallPages = "firecloud { limits.value = 512, request-timeout = 30 s }";
+    private const string SmallPages = "firecloud { limits.value = 512 B, request-timeout = 30 s }";
 
     private static readonly Key Tree = new("tree");
 

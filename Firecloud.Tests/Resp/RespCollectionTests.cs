@@ -40,7 +40,7 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(
             "",
-            "firecloud { limits.value = 512, limits.transaction = 64 KiB, request-timeout = 60 s }",
+            "firecloud { limits.value = 512 B, limits.transaction = 64 KiB, request-timeout = 60 s }",
             [1]
         );
         await using var client = await cluster.ConnectAsync(0);

@@ -23,6 +23,13 @@ public class NodeSettingsTests
     public void Protocol_tests_use_the_default_limits_of_the_proposer() =>
         Assert.Equal(OwnerHarness.ProductionLimits, Read("firecloud.advanced.coordinator.memory = 256 MiB").Proposer);
 
+    [Theory, InlineData("key = 512, value = 2097152", 512, 2 << 20), InlineData("key = 4 B, value = 4k", 4, 4096)]
+    public void Size_needs_no_unit_if_it_can_only_mean_bytes(string settings, int keyBytes, int valueBytes)
+    {
+        var limits = Read($"firecloud.limits {{ {settings} }}").Limits;
+        Assert.Equal((keyBytes, valueBytes), (limits.MaxKeyBytes, limits.MaxValueBytes));
+    }
+
     [Fact]
     public void Key_cache_grows_with_the_machine_unless_it_is_configured()
     {
@@ -196,6 +203,10 @@ public class NodeSettingsTests
     [InlineData("firecloud.advanced.storage.compaction-rate = 1 KiB", "compaction-rate = 1024 B", "0, or at least 1048576 B")]
     [InlineData("firecloud.limits.key = 0 B", "firecloud.limits.key = 0 B", "allowed range is 1 B to 65536 B")]
     [InlineData("firecloud.limits.value = 9 MiB", "firecloud.limits.value = 9437184 B", "allowed range is 1 B to 8388608 B")]
+    [InlineData("firecloud.limits.value = 4", "firecloud.limits.value = 4:", "4 B, 4 KiB or 4 MiB")]
+    [InlineData("firecloud.limits.value = 2048", "firecloud.limits.value = 2048:", "the unit is missing")]
+    [InlineData("firecloud.limits.key = 4", "firecloud.limits.key = 4:", "the unit is missing")]
+    [InlineData("firecloud.advanced.storage.reserve = 512", "reserve = 512:", "the unit is missing")]
     [InlineData("firecloud.limits.value = big", "firecloud.limits.value = big", "Expected a number from 1 B to 8388608 B")]
     [InlineData("firecloud.request-timeout = 9 ms", "firecloud.request-timeout = 9 ms", "allowed range is 10 ms to 600000 ms")]
     [InlineData("firecloud.request-timeout = infinite", "firecloud.request-timeout = infinite", "Expected a number from 10 ms")]

@@ -5,6 +5,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
 using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Processes;
 using Firecloud.Transport;
 using Firecloud.Transport.Settings;
 using Xunit;
@@ -147,14 +148,37 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("FIRECLOUD_SECURITY__TLS__CLIENT_CA", "FIRECLOUD__SECURITY__TLS__CLIENT_CA")]
     [InlineData("FIRECLOUD_SECURITY_SECRETS", "FIRECLOUD__SECURITY__SECRETS")]
     [InlineData("FIRECLOUD_STORAGE_DATA_DIR", "FIRECLOUD__STORAGE__DATA_DIR")]
-    public void EnvironmentSettings_rejects_a_misspelled_critical_variable_unless_the_correct_variable_is_set(
+    [InlineData("FIRECLOUD_DATA_DIR", "FIRECLOUD__STORAGE__DATA_DIR")]
+    [InlineData("FIRECLOUD_USERS", "FIRECLOUD__SECURITY__USERS")]
+    [InlineData("FIRECLOUD_TLS_KEY", "FIRECLOUD__SECURITY__TLS__KEY")]
+    [InlineData("FIRECLOUD_RESP_LISTEN", "FIRECLOUD__RESP__LISTEN")]
+    [InlineData("FIRECLOUD_CLUSTER_ID", "FIRECLOUD__CLUSTER_ID")]
+    [InlineData("firecloud__zone", "FIRECLOUD__ZONE")]
+    public void EnvironmentSettings_rejects_a_misspelled_variable_unless_the_correct_variable_is_set(
         string name,
         string correctName
     )
     {
-        var error = Assert.Throws<ConfigurationException>(() => EnvironmentSettings.Read([new(name, "x")]));
+        var error = Assert.Throws<ConfigurationException>(() => EnvironmentSettings.RejectMisspelledNames([new(name, "x")]));
         Assert.Contains($"Rename it to {correctName}.", error.Message, StringComparison.Ordinal);
+        EnvironmentSettings.RejectMisspelledNames([new(name, "x"), new(correctName, "x")]);
         Assert.Single(EnvironmentSettings.Read([new(name, "x"), new(correctName, "x")]));
+    }
+
+    [Fact]
+    public void EnvironmentSettings_accepts_the_variables_of_clients_scripts_and_Kubernetes()
+    {
+        var scripts = Directory.GetFiles(Path.Combine(Command.Root, "scripts"), "*.sh").Select(File.ReadAllText);
+        var variables = Regex
+            .Matches(string.Concat(scripts), @"\bFIRECLOUD_[A-Z]\w*")
+            .Select(match => match.Value)
+            .Union(["FIRECLOUD_NODES", "FIRECLOUD_SECRET", "FIRECLOUD_SECRET_FILE", "FIRECLOUD_LOCK_TOKEN"])
+            .Union(["FIRECLOUD_PORT", "FIRECLOUD_SERVICE_HOST", "FIRECLOUD_SERVICE_PORT_RESP", "FIRECLOUD_PORT_7379_TCP_PORT"])
+            .ToDictionary(name => name, _ => "1");
+        variables["FIRECLOUD_CONTROL_PORT"] = "udp://10.0.0.1:8908";
+
+        Assert.Contains("FIRECLOUD_VOTES", variables);
+        Assert.Null(Record.Exception(() => EnvironmentSettings.RejectMisspelledNames(variables)));
     }
 
     [Theory]

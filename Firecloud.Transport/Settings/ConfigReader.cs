@@ -12,6 +12,7 @@ namespace Firecloud.Transport.Settings;
 /// <param name="path">The full path of the section, which is used in error messages.</param>
 internal sealed class ConfigReader(Config config, string path)
 {
+    private const long MinBytesWithoutUnit = 10_000;
     private const long MiB = 1 << 20;
     private const long TiB = 1L << 40;
 
@@ -91,8 +92,25 @@ internal sealed class ConfigReader(Config config, string path)
         ReadLongBytes(key, 0, TiB) == 0 ? autoBytes / MiB * MiB : ReadLongBytes(key, min, max);
 
     /// <summary>Reads a size in bytes that may exceed 2 GiB.</summary>
-    public long ReadLongBytes(string key, long min, long max) =>
-        ReadInRange(key, () => Quantities.ParseBytes(config.GetString(key)), min, max, " B", $", {Quantities.SizeHint}");
+    public long ReadLongBytes(string key, long min, long max)
+    {
+        var bytes = ReadInRange(
+            key,
+            () => Quantities.ParseBytes(config.GetString(key)),
+            min,
+            max,
+            " B",
+            $", {Quantities.SizeHint}"
+        );
+        var mayMeanLargerUnit = bytes is > 0 and < MinBytesWithoutUnit && bytes * 1000 <= max;
+        return mayMeanLargerUnit && char.IsAsciiDigit(config.GetString(key).TrimEnd()[^1])
+            ? throw InvalidSetting(
+                key,
+                $"{bytes}",
+                $"the unit is missing. Expected a number with a unit, such as {bytes} B, {bytes} KiB or {bytes} MiB."
+            )
+            : bytes;
+    }
 
     /// <summary>
     /// Reads a memory limit in bytes. The value must be at least 1 MiB, or 0 to use a fraction of the memory that is available to

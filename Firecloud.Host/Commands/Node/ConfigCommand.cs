@@ -33,7 +33,7 @@ internal static partial class ConfigCommand
     {
         var command = new Command(
             "config",
-            "Print the effective node configuration as HOCON, with the source of each setting. Secrets are redacted."
+            "Print the effective node configuration as HOCON, with the source of each setting. Secrets are redacted. Exits with code 2 if a setting is invalid."
         );
         NodeOptions.AddTo(command);
         command.SetAction(parseResult =>
@@ -42,7 +42,8 @@ internal static partial class ConfigCommand
                 return ExitCodes.BadInput;
             foreach (var line in FormatSettings(layers))
                 Console.WriteLine(line);
-            return ExitCodes.Success;
+            // The settings are printed first, because their sources help to explain an error.
+            return ServeCommand.TryBuildConfig(layers) is null ? ExitCodes.BadInput : ExitCodes.Success;
         });
         return command;
     }

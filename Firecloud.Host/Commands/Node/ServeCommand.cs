@@ -43,7 +43,8 @@ internal static class ServeCommand
         return config;
     }
 
-    private static Config? TryBuildConfig(IReadOnlyList<SettingsLayer> layers)
+    /// <summary>Returns the result of <see cref="BuildConfig"/>, or prints its error and returns null.</summary>
+    public static Config? TryBuildConfig(IReadOnlyList<SettingsLayer> layers)
     {
         try
         {
