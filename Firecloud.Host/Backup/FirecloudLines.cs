@@ -48,6 +48,7 @@ internal static class FirecloudLines
         CancellationToken cancellationToken = default
     )
     {
+        await WriteMarkerAsync(output, ExportMarkers.Begin, cancellationToken).ConfigureAwait(false);
         var before = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         var scan = new RangeScanReader(client);
         var records = scan.ReadAsync(withValues: true, cancellationToken);
@@ -93,6 +94,7 @@ internal static class FirecloudLines
 
         async Task<long> RunAsync()
         {
+            await WriteMarkerAsync(output, ExportMarkers.Begin, cancellationToken).ConfigureAwait(false);
             var total = await FirecloudScans
                 .CountForProgressAsync(client.Operations, ranges, progress, cancellationToken)
                 .ConfigureAwait(false);
@@ -119,6 +121,7 @@ internal static class FirecloudLines
         );
         try
         {
+            await WriteMarkerAsync(output, ExportMarkers.Begin, cancellationToken).ConfigureAwait(false);
             await WriteAllAsync(client, chunks, output, new ProgressStep("export", null), cancellationToken)
                 .ConfigureAwait(false);
             await WriteMarkerAsync(output, ExportMarkers.End, cancellationToken).ConfigureAwait(false);
@@ -136,7 +139,7 @@ internal static class FirecloudLines
         await output.FlushAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    // Writes everything but the end marker, which must follow the caller's last check.
+    // The markers are left to the caller, because they must enclose every step that can fail.
     private static async Task<long> WriteAllAsync(
         FirecloudClient client,
         IAsyncEnumerable<BackupRecord> source,
@@ -145,7 +148,6 @@ internal static class FirecloudLines
         CancellationToken cancellationToken
     )
     {
-        await WriteMarkerAsync(output, ExportMarkers.Begin, cancellationToken).ConfigureAwait(false);
         using var lines = new MemoryStream();
         await foreach (var record in new ChunkReader(client, cancellationToken).ExpandAsync(source).ConfigureAwait(false))
         {

@@ -38,13 +38,9 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
         );
         var chunks = new ChunkValidator();
         var markers = new ExportMarkers();
-        var isEmpty = true;
         while (await lines.ReadLineAsync(stop).ConfigureAwait(false) is { } line)
         {
-            if (line.Span.Trim(" \t"u8).IsEmpty)
-                continue;
-            isEmpty = false;
-            if (markers.TryRead(line.Span, lines.LineNumber))
+            if (line.Span.Trim(" \t"u8).IsEmpty || markers.TryRead(line.Span, lines.LineNumber))
                 continue;
             var record = FirecloudLines.Read(line, lines.LineNumber);
             if (record.ExpiresAt is >= MinTimeInSeconds and < MaxTimeInSeconds)
@@ -61,9 +57,9 @@ internal sealed class LinesSource(Stream input, SizeLimits limits, CancellationT
         }
         if (markers.EndError is { } interrupted)
             throw new ImportLineException(lines.LineNumber, interrupted);
-        // An export that cannot connect prints nothing.
-        if (isEmpty)
-            throw new BackupFileException("The input is empty. Check the command that has produced it.");
+        // An empty pipe means that its command has failed. An empty file is a valid export without markers.
+        if (lines.LineNumber == 0 && !input.CanSeek)
+            throw new BackupFileException("The input is empty. Check the command that produces it.");
         if (chunks.EndError is { } incomplete)
             throw new ImportLineException(lines.LineNumber, $"{incomplete} The input may be truncated.");
     }

@@ -197,6 +197,17 @@ public sealed class ImportSafetyTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
+    public async Task Import_refuses_the_output_of_an_export_that_could_not_connect()
+    {
+        var export = await Command.RunAsync(Command.Host("export", "-", "--node", "127.0.0.1:1", "--timeout", "100ms"));
+        var file = Path.Combine(_work.Path, "failed.jsonl");
+        await File.WriteAllTextAsync(file, export.Output);
+
+        Assert.Equal(3, export.ExitCode);
+        Assert.Contains("interrupted", await RunAsync(2, "import", file), StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Import_names_the_file_and_the_line_of_text_in_a_legacy_encoding()
     {
         var file = Path.Combine(_work.Path, "latin.jsonl");

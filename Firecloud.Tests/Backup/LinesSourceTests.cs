@@ -49,13 +49,6 @@ public sealed class LinesSourceTests
         Assert.Contains(cause, error.Message, StringComparison.Ordinal);
     }
 
-    [Theory, InlineData(""), InlineData("\uFEFF"), InlineData(" \r\n")]
-    public async Task LinesSource_rejects_an_empty_file_unless_it_is_a_complete_export(string text)
-    {
-        await Assert.ThrowsAsync<BackupFileException>(() => ReadKeysAsync(Encoding.UTF8.GetBytes(text)));
-        Assert.Empty(await ReadKeysAsync(Encoding.UTF8.GetBytes($"{text}{Begin}\n{End}")));
-    }
-
     private static async Task<List<string>> ReadKeysAsync(byte[] bytes) =>
         await new LinesSource(new MemoryStream(bytes), new SizeLimits(100, 1000), default)
             .ReadAsync()

@@ -123,22 +123,32 @@ internal static partial class MigrationCommands
             (parsed, stop) =>
                 parsed.GetValue(file) is { } url && RedisOptions.IsUrl(url)
                     ? CopyRedisAsync(parsed, url, isExport: true, stop)
-                    : BackupCommands.RunAsync(parsed, modifiesCluster: false, async (client, progress) =>
-                    {
-                        var name = parsed.GetValue(file)!;
-                        var keys = await ExportAsync(name, output => parsed.GetValue(salvage) is { } key
-                                ? SalvageAsync(client, key, output, stop)
-                            : parsed.GetValue(prefix) is { } start
-                                ? FirecloudLines.ExportAsync(client, KeyRange.Prefix(start), output, progress, stop)
-                            : FirecloudLines.ExportAsync(client, output, progress, stop));
-                        // Omit the summary when exporting to standard output, where it would be mixed with the data.
-                        if (name == BackupStreams.Name)
-                            return () => ExitCodes.Success;
-                        var text = $"Exported {Printer.FormatCount(keys, "key")} to {name}";
-                        return () => Printer.PrintResult(IsJson(parsed), ExitCodes.Success, text, ("keys", keys));
-                    })
+                    : ExportLinesAsync(parsed, parsed.GetValue(file)!, stop)
         );
         return command;
+
+        async Task<int> ExportLinesAsync(ParseResult parsed, string name, CancellationToken stop)
+        {
+            var hasConnected = false;
+            var exitCode = await BackupCommands.RunAsync(parsed, modifiesCluster: false, async (client, progress) =>
+            {
+                hasConnected = true;
+                var keys = await ExportAsync(name, output => parsed.GetValue(salvage) is { } key
+                        ? SalvageAsync(client, key, output, stop)
+                    : parsed.GetValue(prefix) is { } start
+                        ? FirecloudLines.ExportAsync(client, KeyRange.Prefix(start), output, progress, stop)
+                    : FirecloudLines.ExportAsync(client, output, progress, stop));
+                // Omit the summary when exporting to standard output, where it would be mixed with the data.
+                if (name == BackupStreams.Name)
+                    return () => ExitCodes.Success;
+                var text = $"Exported {Printer.FormatCount(keys, "key")} to {name}";
+                return () => Printer.PrintResult(IsJson(parsed), ExitCodes.Success, text, ("keys", keys));
+            });
+            // The shell has created the file already. Without the marker, it would import as a complete list of no keys.
+            if (!hasConnected && name == BackupStreams.Name && Console.IsOutputRedirected)
+                await StandardOutput.Stream.WriteAsync(ExportMarkers.Begin, CancellationToken.None);
+            return exitCode;
+        }
     }
 
     public static Command CreateImport()
