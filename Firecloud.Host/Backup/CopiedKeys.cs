@@ -93,6 +93,13 @@ internal sealed class CopiedKeys
         Save();
     }
 
+    /// <summary>Replaces the contents of the file with the given keys.</summary>
+    public void Replace(IEnumerable<byte[]> keys)
+    {
+        _next = [.. keys.Select(key => XxHash128.HashToUInt128(key))];
+        Save();
+    }
+
     /// <summary>Adds keys to the saved file. They count only for later commands.</summary>
     public void Append(IEnumerable<byte[]> keys)
     {

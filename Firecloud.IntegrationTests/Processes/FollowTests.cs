@@ -84,6 +84,10 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
         await SendAsync("XGROUP CREATE new workers $ MKSTREAM", "SELECT 5", "XREADGROUP GROUP workers w STREAMS events >");
         await SwitchAsync();
         await RunAsync(0, "--verify");
+
+        await firecloud.ExecuteAsync("SET", "a", "foreign");
+        await RunAsync(0, "--overwrite", "--delete-extra");
+        Assert.Equal("\"foreign\"", await firecloud.ExecuteAsync("GET", "a"));
     }
 
     [ConditionalTheory(Needs.Redis)]

@@ -46,7 +46,15 @@ internal sealed class FollowCommand(
                 throw ForeignWriteException.Collision(new Key(created));
             await clusterChanges.StartAsync(stop);
             await ShowProgressAsync(progress => mirror.LoadAsync(new ProgressStep("index", progress)));
-            await FollowAsync(client, follower, request);
+            try
+            {
+                await FollowAsync(client, follower, request);
+            }
+            finally
+            {
+                // Another application may use the name of a key that the follower has deleted.
+                copied.Replace(mirror.Keys.Select(key => key.Bytes));
+            }
         }
         catch (ForeignWriteException e)
         {
