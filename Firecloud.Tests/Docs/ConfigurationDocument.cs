@@ -54,7 +54,7 @@ internal static class ConfigurationDocument
 
             | Kind | Units | Without a unit |
             | --- | --- | --- |
-            | Size | `B`. `kB`, `MB`, `GB` and `TB` are powers of 1000. `KiB`, `MiB`, `GiB` and `TiB`, or `K`, `M`, `G` and `T`, are powers of 1024. | Bytes, but an error from 1 to 9999 if the setting also allows that many kilobytes |
+            | Size | `B`. `kB`, `MB`, `GB` and `TB` are powers of 1000. `KiB`, `MiB`, `GiB` and `TiB`, or `K`, `M`, `G` and `T`, are powers of 1024. | Bytes, but an error from 1 to 1023 if the setting also allows that many kilobytes |
             | Duration | `ms`, `s` or `sec`, `m` or `min`, `h`, `d`, and the full words | An error, except for `0` |
 
             ### Validation

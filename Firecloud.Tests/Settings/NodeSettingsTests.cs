@@ -23,7 +23,7 @@ public class NodeSettingsTests
     public void Protocol_tests_use_the_default_limits_of_the_proposer() =>
         Assert.Equal(OwnerHarness.ProductionLimits, Read("firecloud.advanced.coordinator.memory = 256 MiB").Proposer);
 
-    [Theory, InlineData("key = 512, value = 2097152", 512, 2 << 20), InlineData("key = 4 B, value = 4k", 4, 4096)]
+    [Theory, InlineData("key = 512, value = 2048", 512, 2048), InlineData("key = 4 B, value = 4k", 4, 4096)]
     public void Size_needs_no_unit_if_it_can_only_mean_bytes(string settings, int keyBytes, int valueBytes)
     {
         var limits = Read($"firecloud.limits {{ {settings} }}").Limits;
@@ -204,7 +204,7 @@ public class NodeSettingsTests
     [InlineData("firecloud.limits.key = 0 B", "firecloud.limits.key = 0 B", "allowed range is 1 B to 65536 B")]
     [InlineData("firecloud.limits.value = 9 MiB", "firecloud.limits.value = 9437184 B", "allowed range is 1 B to 8388608 B")]
     [InlineData("firecloud.limits.value = 4", "firecloud.limits.value = 4:", "4 B, 4 KiB or 4 MiB")]
-    [InlineData("firecloud.limits.value = 2048", "firecloud.limits.value = 2048:", "the unit is missing")]
+    [InlineData("firecloud.limits.value = 512", "firecloud.limits.value = 512:", "the unit is missing")]
     [InlineData("firecloud.limits.key = 4", "firecloud.limits.key = 4:", "the unit is missing")]
     [InlineData("firecloud.advanced.storage.reserve = 512", "reserve = 512:", "the unit is missing")]
     [InlineData("firecloud.limits.value = big", "firecloud.limits.value = big", "Expected a number from 1 B to 8388608 B")]

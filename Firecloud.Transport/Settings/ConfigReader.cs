@@ -12,7 +12,7 @@ namespace Firecloud.Transport.Settings;
 /// <param name="path">The full path of the section, which is used in error messages.</param>
 internal sealed class ConfigReader(Config config, string path)
 {
-    private const long MinBytesWithoutUnit = 10_000;
+    private const long MinBytesWithoutUnit = 1024;
     private const long MiB = 1 << 20;
     private const long TiB = 1L << 40;
 
