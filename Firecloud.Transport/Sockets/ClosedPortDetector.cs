@@ -19,22 +19,25 @@ internal static class ClosedPortDetector
     /// </returns>
     public static async Task<bool> IsPortClosedAsync(SocketAddress peer)
     {
+        // Unlike a task, this operation reports the error without an exception. The first stack trace of a process loads its
+        // debug symbols, which would delay the failover.
+        var received = new TaskCompletionSource<SocketError>(TaskCreationOptions.RunContinuationsAsynchronously);
+        using var receive = new SocketAsyncEventArgs();
+        receive.SetBuffer(new byte[1]);
+        receive.Completed += (_, result) => received.SetResult(result.SocketError);
         try
         {
             using var socket = new Socket(peer.Family, SocketType.Dgram, ProtocolType.Udp);
-            using var timeout = new CancellationTokenSource(ResponseTimeout);
             socket.Connect(PeerKey.From(peer).ToEndPoint());
             await socket.SendAsync(ReadOnlyMemory<byte>.Empty);
-            await socket.ReceiveAsync(new byte[1], timeout.Token);
-            return false;
+            if (!socket.ReceiveAsync(receive))
+                return IsRefusal(receive.SocketError);
+            return await Task.WhenAny(received.Task, Task.Delay(ResponseTimeout)) == received.Task
+                && IsRefusal(await received.Task);
         }
         catch (SocketException e)
         {
-            return IsRefusal(e);
-        }
-        catch (OperationCanceledException)
-        {
-            return false;
+            return IsRefusal(e.SocketErrorCode);
         }
     }
 
@@ -50,10 +53,9 @@ internal static class ClosedPortDetector
         }
         catch (SocketException e)
         {
-            return IsRefusal(e);
+            return IsRefusal(e.SocketErrorCode);
         }
     }
 
-    private static bool IsRefusal(SocketException error) =>
-        error.SocketErrorCode is SocketError.ConnectionRefused or SocketError.ConnectionReset;
+    private static bool IsRefusal(SocketError error) => error is SocketError.ConnectionRefused or SocketError.ConnectionReset;
 }

@@ -146,7 +146,10 @@ internal static partial class MigrationCommands
             });
             // The shell has created the file already. Without the marker, it would import as a complete list of no keys.
             if (!hasConnected && name == BackupStreams.Name && Console.IsOutputRedirected)
-                await StandardOutput.Stream.WriteAsync(ExportMarkers.Begin, CancellationToken.None);
+                await StandardOutput
+                    .Stream.WriteAsync(ExportMarkers.Begin, CancellationToken.None)
+                    .AsTask()
+                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             return exitCode;
         }
     }

@@ -12,7 +12,7 @@ internal sealed class InterimWrites
     private const int MaxWrittenEntries = 2048;
     private const int MaxEntries = 2 * MaxWrittenEntries;
 
-    private Dictionary<ulong, (long AnyMs, long UnknownMs, long ReplacedMs)>? _entries;
+    private Dictionary<ulong, Entry>? _entries;
     private int _predecessor;
 
     public void Start(int predecessor)
@@ -32,8 +32,8 @@ internal sealed class InterimWrites
     {
         if (_entries is null)
             return;
-        var unknownMs = Math.Max(_entries.GetValueOrDefault(hash).UnknownMs, latest[isExact ? 1 : 0].Ms);
-        _entries[hash] = (latest[0].Ms, unknownMs, latest[2].Ms);
+        var unknownMs = Math.Max(_entries.GetValueOrDefault(hash)?.UnknownMs ?? 0, latest[isExact ? 1 : 0].Ms);
+        _entries[hash] = new Entry(latest[0].Ms, unknownMs, latest[2].Ms);
         if (_entries.Count > MaxEntries)
             _entries = null;
     }
@@ -50,4 +50,7 @@ internal sealed class InterimWrites
 
         int GetAgeMs(long ms) => LatestArrival.ToAgeMs(ms, nowMs);
     }
+
+    // A dictionary of a struct would have to be compiled during the first failover.
+    private sealed record Entry(long AnyMs, long UnknownMs, long ReplacedMs);
 }

@@ -356,8 +356,16 @@ public sealed class WatchHubTests
         Assert.Equal([Key], reader.ProcessResponse(new WatchResponse(1, 1, null, false, null, [tombstone]), 1).KeysToRead);
 
         var read = isRecreated
-            ? OperationResult.Applied with { Value = [1], Version = Version(5) }
-            : OperationResult.Applied with { Chosen = Version(4), HasExpired = true };
+            ? OperationResult.Applied with
+            {
+                Value = [1],
+                Version = Version(5),
+            }
+            : OperationResult.Applied with
+            {
+                Chosen = Version(4),
+                HasExpired = true,
+            };
         Assert.Equal(skipped, reader.OnRead(Key, read, 2));
     }
 
@@ -368,8 +376,16 @@ public sealed class WatchHubTests
     {
         var reader = new WatchReader(new WatchRequest([], 0, 0, null));
         var read = isRecreated
-            ? OperationResult.Applied with { Value = [1], Version = Version(5) }
-            : OperationResult.Applied with { Chosen = Version(4), HasExpired = true };
+            ? OperationResult.Applied with
+            {
+                Value = [1],
+                Version = Version(5),
+            }
+            : OperationResult.Applied with
+            {
+                Chosen = Version(4),
+                HasExpired = true,
+            };
         reader.OnRead(Key, read, 0);
 
         var tombstone = new WatchedState(Key, Version(4), false, null, 0) { HasExpired = true };
