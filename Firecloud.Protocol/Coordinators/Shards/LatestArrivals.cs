@@ -52,7 +52,7 @@ internal struct LatestArrival
         : _otherMs;
 }
 
-/// <summary>The latest arrivals of all writes of a key, of those that may undo an addition, and of those that replace it.</summary>
+/// <summary>The latest arrivals of all writes, of those that may undo an addition, and of the replacements.</summary>
 [InlineArray(3)]
 internal struct LatestArrivals
 {

@@ -137,9 +137,10 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
 
     private LaterWrite? FindLaterWrite(Request request, WriteArrival arrival, int shard, Record record, long nowMs)
     {
-        var (gateway, by) = (request.Id.Client, arrival.OvertakenBy);
+        var gateway = request.Id.Client;
+        var by = arrival.OvertakenBy;
         ref var entry = ref GetOrAdd(request.Key.Hash, record, knownMs: 0, nowMs);
-        // Nobody knows what the writes of earlier owners did, so they are no replacements.
+        // The effects of earlier owners' writes are unknown, so they are not replacements.
         var earlier = by == OvertakenBy.Replacement ? null : entry.Earlier;
         var otherMs = by == OvertakenBy.Replacement ? 0 : EarlierOwners.GetUnknownUntilMs(shard);
         otherMs = Math.Max(otherMs, entry.GetOvertaking(by, arrival.Scope.Effect).GetOtherMs(gateway, arrival.DepartureUs));

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Model;
 
-/// <summary>What a write does to the earlier contents of a key or of a part of it, from the weakest effect to the strongest.</summary>
+/// <summary>What a write does to the earlier contents of a key or a part, from the weakest effect to the strongest.</summary>
 internal enum WriteEffect : byte
 {
     /// <summary>It adds to them, so that two such writes lose nothing in either order.</summary>
