@@ -199,7 +199,7 @@ public sealed class ImportSafetyTests : IAsyncLifetime, IDisposable
     [Fact]
     public async Task Import_refuses_the_output_of_an_export_that_could_not_connect()
     {
-        var export = await Command.RunAsync(Command.Host("export", "-", "--node", "127.0.0.1:1", "--timeout", "100ms"));
+        var export = await Command.RunAsync(Command.Host("export", "-", "--node", "127.0.0.1:1"));
         var file = Path.Combine(_work.Path, "failed.jsonl");
         await File.WriteAllTextAsync(file, export.Output);
 
