@@ -52,7 +52,8 @@ internal sealed class FairSemaphore(long capacity, TimeProvider time, FairSemaph
                 _waiting.Add(flow.Principal, queue);
             }
             waiter = new Waiter(amount);
-            queue.Waiters.Enqueue(flow, waiter, amount);
+            // A turn in proportion to the amount would come only after the timeout if many smaller requests keep waiting.
+            queue.Waiters.Enqueue(flow, waiter, cost: 1);
         }
         await waiter.Task.WaitAsync(timeout, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         lock (_lock)

@@ -46,6 +46,18 @@ public sealed class FairSemaphoreTests
     }
 
     [Fact]
+    public async Task Large_request_is_served_before_smaller_ones_that_came_later()
+    {
+        var pool = MemoryReservation.CreatePool(100, _time);
+        Assert.True(pool.TryAcquire("ann", 50));
+        var (large, small) = (AcquireAsync(pool, "ann", 50), AcquireAsync(pool, "ann", 1));
+        pool.Release("ann", 50);
+        Assert.Equal(50, pool.Used);
+        Assert.True(await large);
+        Assert.False(small.IsCompleted);
+    }
+
+    [Fact]
     public async Task Http_user_waits_when_it_holds_half_of_the_memory_while_other_users_proceed()
     {
         var memory = RequestAccount.CreateMemory(100, _time);
