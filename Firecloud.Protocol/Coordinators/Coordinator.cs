@@ -106,9 +106,9 @@ internal sealed class Coordinator
         Gateway = new Gateway(configuration, self, gatewayId ?? boot, limits.Gateway, jitter, _rules);
         Gateway.AwaitsEviction = pending => Caches.Delays(pending.Key, pending.Operation);
         _clientRequests = new ClientRequestQueue(limits.Gateway, Start, r => _admission.RefuseAsBusy(r));
-        _resolver = new LockResolver(Gateway, _context.TransactionCounters, _rules);
-        _context.Router = Gateway.Router;
-        _context.LargeValues = limits.Gateway.LargeValues;
+        _resolver = new LockResolver(Gateway, _context.Node.TransactionCounters, _rules);
+        _context.Node.Router = Gateway.Router;
+        _context.Node.LargeValues = limits.Gateway.LargeValues;
         _pulls = new PullTable(Gateway, limits.Gateway.MaxPending);
         _gateways = new GatewayTable(limits.MaxGateways);
         _challenges = new ResendChallenges(_gateways);
@@ -159,7 +159,7 @@ internal sealed class Coordinator
         if (configuration.Epoch <= _configuration.Epoch)
             return;
         var unchangedMembers = configuration.GetUnchangedMembers(_configuration);
-        _context.History.EarlierOwners.OnConfiguration(_configuration, configuration, _context.NowMs);
+        _context.Node.History.EarlierOwners.OnConfiguration(_configuration, configuration, _context.NowMs);
         _configuration = configuration;
         _view = default;
         _pulls.OnEpochChanged();
@@ -263,7 +263,7 @@ internal sealed class Coordinator
 
     private void OnRequests(RequestBatch batch, ReplyTarget replyTo, Requester from)
     {
-        var peer = _gateways.GetOrAdd(batch.Gateway, from, replyTo, _context.LastSequence);
+        var peer = _gateways.GetOrAdd(batch.Gateway, from, replyTo, _context.Node.LastSequence);
         if (!_rules.AtMostOnce.IsInOrder(peer, batch.Serial))
             return;
         if (peer.LastSerial == 0)
@@ -318,7 +318,7 @@ internal sealed class Coordinator
             Gateway.OnAnnouncement(batch.From, announcement);
             Proposer.ObserveBallot(announcement.Shard, announcement.Ballot);
             if (!_context.Log.Owner.IsOwner)
-                _context.History.EarlierOwners.OnAnnouncement(announcement, _context.NowMs);
+                _context.Node.History.EarlierOwners.OnAnnouncement(announcement, _context.NowMs);
         }
     }
 
@@ -377,23 +377,23 @@ internal sealed class Coordinator
     /// <summary>Sets the maximum size that a value may reach through an update such as an append, in bytes.</summary>
     public void SetMaxValueBytes(int bytes) => _context.MaxValueBytes = bytes;
 
-    public TransactionCounters TransactionCounters => _context.TransactionCounters;
+    public TransactionCounters TransactionCounters => _context.Node.TransactionCounters;
 
     /// <summary>Gets the numbers of written pages, deleted pages and throttled writes since the coordinator started.</summary>
     public (long PagesWritten, long PagesDeleted, long ThrottledWrites) Totals =>
-        (_context.Pages.Written, _context.Pages.Deleted, _context.ThrottledWrites);
+        (_context.Node.Throttles.Pages.Written, _context.Node.Throttles.Pages.Deleted, _context.Node.Throttles.ThrottledWrites);
 
     /// <inheritdoc cref="Shards.ReserveGuard.GrowthBudgetBytes"/>
     public long GrowthBudgetBytes => _context.Reserve.GrowthBudgetBytes;
 
     /// <inheritdoc cref="CacheAdmission"/>
-    public CacheAdmission Caches => _context.Caches;
+    public CacheAdmission Caches => _context.Node.Caches;
 
     /// <summary>Sets the cluster time, which is used only for expirations.</summary>
     public void SetTime(ClusterTime time)
     {
-        _context.WallMs = time.EarliestMs;
-        _context.ClockUncertaintyMs = time.LatestMs - time.EarliestMs;
+        _context.Node.WallMs = time.EarliestMs;
+        _context.Node.ClockUncertaintyMs = time.LatestMs - time.EarliestMs;
     }
 
     /// <summary>
@@ -410,10 +410,10 @@ internal sealed class Coordinator
         if (nowMs > _lastInputMs && nowMs - _lastInputMs > _limits.TickMs + (PauseThresholdMs * Gateway.TimeoutMultiplier))
         {
             if (_context.Log.Owner.IsOwner)
-                _context.History.EarlierOwners.OnResumedAsOwner(nowMs);
+                _context.Node.History.EarlierOwners.OnResumedAsOwner(nowMs);
             Proposer.StepDownAll();
         }
-        _context.Calls.NowMs = nowMs;
+        _context.Node.NowMs = nowMs;
         _lastInputMs = nowMs;
         if (Interruptions.Wake(nowMs, _limits.TickMs, (long)_limits.Gateway.QuorumGraceMs * Gateway.TimeoutMultiplier))
             OnInterruptionEnded();
@@ -464,7 +464,7 @@ internal sealed class Coordinator
         Gateway.TimeoutMultiplier = tick.TimeoutMultiplier;
         Gateway.OnTick(nowMs);
         Proposer.OnTick(nowMs);
-        _context.Pages.OnTick(tick.IsPageCollectorBehind, nowMs);
+        _context.Node.Throttles.Pages.OnTick(tick.IsPageCollectorBehind, nowMs);
         _pulls.OnTick(nowMs);
         _forwardedRequests.OnTick(nowMs);
         _clientRequests.OnTick(nowMs);
@@ -533,7 +533,7 @@ internal sealed class Coordinator
         foreach (var (member, batch) in _context.HandOvers.TakeMessages())
         {
             var listsKeys = batch.HasReleased && Gateway.SendsArrivals;
-            var written = listsKeys ? _context.History.Interim.List(member, _context.NowMs) : null;
+            var written = listsKeys ? _context.Node.History.Interim.List(member, _context.NowMs) : null;
             output.Add(new(Destination.Coordinator, [member], batch with { Written = written }));
         }
         Proposer.Refreshes.Complete(output);

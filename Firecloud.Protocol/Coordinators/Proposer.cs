@@ -36,7 +36,8 @@ internal sealed class Proposer
     private long? _ownerFailedMs;
 
     public Proposer(Configuration configuration, int self, ulong boot, ProposerLimits limits, Rules? rules = null)
-        : this(new ProposerContext(configuration, self, boot, limits, rules ?? Rules.Protocol, previous: null)) { }
+        : this(new ProposerContext(configuration, self, boot, limits, rules ?? Rules.Protocol, new ProposerNode(boot, limits)))
+    { }
 
     private Proposer(ProposerContext context)
     {
@@ -188,7 +189,9 @@ internal sealed class Proposer
             AbortRead(read, ReplyStatus.BallotMismatch); // This status makes the gateway resend the request immediately.
         foreach (var (request, origin) in Context.HandOvers.Held)
             RequestResend(request, origin);
-        var next = new Proposer(new ProposerContext(configuration, Context.Self, Context.Boot, Context.Limits, Rules, Context));
+        var next = new Proposer(
+            new ProposerContext(configuration, Context.Self, Context.Boot, Context.Limits, Rules, Context.Node)
+        );
         next.Outbox.Replies.AddRange(Outbox.Replies);
         for (var shard = 0; shard < Configuration.Shards; shard++)
         {
@@ -237,8 +240,8 @@ internal sealed class Proposer
     /// </summary>
     public void OnTick(long nowMs)
     {
-        Calls.NowMs = nowMs;
-        Context.Leases.AddCheckpoint(Context.LastSequence, nowMs);
+        Context.Node.NowMs = nowMs;
+        Context.Node.Leases.AddCheckpoint(Context.Node.LastSequence, nowMs);
         Calls.HedgedReads.HedgeOverdue(nowMs);
         _purger.OnTick();
         Context.ContendedKeys.OnTick(nowMs);
@@ -500,7 +503,7 @@ internal sealed class Proposer
             // Only the shard owner decides the state of a key that is locked, may have expired or has not been imported yet.
             var mayAwaitImport = !newest.Exists && !Rules.Moves.ProvesAbsence(owner.Role);
             var needsOwner = mayAwaitImport || Rules.Transactions.IsBlocked(newest, Operation.Get);
-            if (needsOwner || Rules.Expiration.GetQuorumReadResult(newest, Context.WallMs) is not { } result)
+            if (needsOwner || Rules.Expiration.GetQuorumReadResult(newest, Context.Node.WallMs) is not { } result)
             {
                 RedirectToOwner(call);
                 return;

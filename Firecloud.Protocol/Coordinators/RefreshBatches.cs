@@ -24,7 +24,10 @@ internal sealed class RefreshBatches(Proposer proposer)
 
     public void Start(RefreshRequest request)
     {
-        var batch = new Batch(request, _context.LastSequence, _context.NowMs) { StartValueItems = _context.ExpiredValueItems };
+        var batch = new Batch(request, _context.Node.LastSequence, _context.NowMs)
+        {
+            StartValueItems = _context.ExpiredValueItems,
+        };
         _batches.RemoveAll(other => other.Source == batch.Source); // The replica no longer waits for its previous batch.
         foreach (var key in request.TooOld)
             Track(proposer.Refresh(key, isTombstone: false));
@@ -37,7 +40,7 @@ internal sealed class RefreshBatches(Proposer proposer)
         }
         // Expiration writes tombstones, so throttle it like client deletes to let the slowest member keep up.
         if (request.Expired.Count > 0 && batch.Pending.Count > 0)
-            batch.DelayMs = _context.PurgeThrottle.Charge(gateway: 0, batch.Pending.Count, _context.NowMs);
+            batch.DelayMs = _context.Node.Throttles.Purges.Charge(gateway: 0, batch.Pending.Count, _context.NowMs);
         _batches.Add(batch);
 
         void Track(KeyState? state)
@@ -60,7 +63,7 @@ internal sealed class RefreshBatches(Proposer proposer)
             _batches.RemoveAt(i);
             Measure(batch);
             var factor = Math.Min(
-                1 + (_context.ExpirationThrottle.Excess / ExcessPerBatchFactor),
+                1 + (_context.Node.Throttles.Expirations.Excess / ExcessPerBatchFactor),
                 RefreshResponse.MaxBatchFactor
             );
             var response = new RefreshResponse(_context.Self, batch.Request.Id, batch.Written > 0, (int)factor);
@@ -79,7 +82,7 @@ internal sealed class RefreshBatches(Proposer proposer)
     }
 
     private bool IsOtherScanBehind(Batch batch) =>
-        _context.ExpirationThrottle.IsBehind(_context.NowMs) && _measured is not null && _measured != batch.Source;
+        _context.Node.Throttles.Expirations.IsBehind(_context.NowMs) && _measured is not null && _measured != batch.Source;
 
     private bool TryComplete(Batch batch)
     {
@@ -113,9 +116,9 @@ internal sealed class RefreshBatches(Proposer proposer)
         var items = batch.Written + (int)(_context.ExpiredValueItems - batch.StartValueItems);
         // Measure the expiration rate only if most of the batch's keys were written, because blocked keys would distort it.
         if (batch.Request.HasMore && 2 * batch.Written > batch.Request.Expired.Count)
-            _context.ExpirationThrottle.OnProgress(items, _context.NowMs);
+            _context.Node.Throttles.Expirations.OnProgress(items, _context.NowMs);
         else
-            _context.ExpirationThrottle.OnCaughtUp((_context.NowMs - batch.StartedMs + 1.0) / items);
+            _context.Node.Throttles.Expirations.OnCaughtUp((_context.NowMs - batch.StartedMs + 1.0) / items);
     }
 
     private sealed class Batch(RefreshRequest request, ulong startSequence, long startedMs)

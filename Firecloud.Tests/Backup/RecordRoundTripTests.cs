@@ -130,7 +130,7 @@ public sealed class RecordRoundTripTests : IDisposable
     private static OwnerHarness Apply(Operation write, long wallMs)
     {
         var owner = new OwnerHarness().BecomeOwner();
-        owner.Proposer.Context.WallMs = wallMs;
+        owner.Proposer.Context.Node.WallMs = wallMs;
         var received = RoundTripThroughCodec(new RequestBatch(1, 1, [Make.Request(1, write)])).Requests[0].Operation;
         Assert.Equal(Outcome.Applied, owner.Run(1, received).Outcome);
         return owner;

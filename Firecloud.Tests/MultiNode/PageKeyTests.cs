@@ -93,7 +93,7 @@ public sealed class PageKeyTests(ITestOutputHelper output) : MultiNodeTestKit(ou
         var context = new OwnerHarness().Proposer.Context;
         for (var nowMs = 0; nowMs < 6000; nowMs++)
         {
-            context.Pages.OnTick(isBehind, context.Calls.NowMs = nowMs);
+            context.Node.Throttles.Pages.OnTick(isBehind, context.Node.NowMs = nowMs);
             Assert.Equal(0, GetDelayMs(Page, Operation.Delete()));
         }
         for (var i = 0; i < 500; i++)

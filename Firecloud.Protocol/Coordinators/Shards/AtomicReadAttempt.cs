@@ -30,7 +30,7 @@ internal sealed class AtomicReadAttempt(ProposerContext context, ShardOwner firs
             var owner = context.Log.GetOwner(_keys[i]);
             var state = owner.IsOpen ? owner.FindLoaded(_keys[i]) : null;
             var record = state is null ? null : FindVisible(owner, state);
-            bytes += state is null ? context.LargeValues?.Get(_keys[i]) ?? 0 : (record ?? state.Latest!).Value?.Length ?? 0;
+            bytes += state is null ? context.Node.LargeValues?.Get(_keys[i]) ?? 0 : (record ?? state.Latest!).Value?.Length ?? 0;
             if (!context.Rules.Reads.AllowsAtomicRead(owner.LogsCommits, record) || bytes > AtomicRead.MaxBytes)
             {
                 Decline();
@@ -87,7 +87,7 @@ internal sealed class AtomicReadAttempt(ProposerContext context, ShardOwner firs
         var mayHaveExpired =
             record == state.Latest
                 ? owner.IsExpired(state)
-                : record.LeaseMs > 0 || rules.Expiration.IsExpired(record, context.WallMs);
+                : record.LeaseMs > 0 || rules.Expiration.IsExpired(record, context.Node.WallMs);
         return mayHaveExpired ? null : record;
     }
 

@@ -196,7 +196,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
 
     private void WriteFromBackup(KeyState state, Request request, Record previous, PendingOperation? pending)
     {
-        var decision = request.Operation.Decide(previous, context.MaxValueBytes, context.LatestWallMs);
+        var decision = request.Operation.Decide(previous, context.MaxValueBytes, context.Node.LatestWallMs);
         if (pending is { } restore && owner.TryRejectForSpace(restore, previous, decision))
             return;
         owner.Accept(state, previous.Apply(owner.NextVersion(), request.Id, decision), pending, decision);
@@ -228,7 +228,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     private void Load(KeyState state, Record record, bool isDecided)
     {
         state.Latest = record;
-        context.History.OnLoaded(state.Key, owner.Shard, record, context.NowMs);
+        context.Node.History.OnLoaded(state.Key, owner.Shard, record, context.NowMs);
         state.History = owner.ExpectsRetries ? new RetryHistory(record) : null;
         state.KnownSinceMs = leaseStarts.OnRecordRead(record, owner.Ballot, isDecided);
         if (record.Lock is { } held)

@@ -34,7 +34,7 @@ internal sealed class LeaseStarts(ProposerContext context)
         // restart the lease, so use the earlier of two upper bounds for the original write: the time of the rewrite, and the
         // last time at which this owner took over any lease from a previous owner.
         var inheritedMs = Math.Max(_confirmedMs!.Value, _adoptedMs);
-        return Math.Min(inheritedMs, context.Leases.GetAssignedByMs(record.Version.Sequence, context.NowMs));
+        return Math.Min(inheritedMs, context.Node.Leases.GetAssignedByMs(record.Version.Sequence, context.NowMs));
     }
 
     /// <summary>Returns an upper bound on the monotonic time at which a version was written.</summary>
@@ -44,7 +44,7 @@ internal sealed class LeaseStarts(ProposerContext context)
     public long GetWrittenByMs(RecordVersion version, Ballot ballot, bool isDecided)
     {
         if (version.Ballot == ballot)
-            return context.Leases.GetAssignedByMs(version.Sequence, context.NowMs);
+            return context.Node.Leases.GetAssignedByMs(version.Sequence, context.NowMs);
         // A chosen record of a previous owner already existed when a quorum promised the current ballot. Any other record may
         // have been written just now.
         return isDecided ? _confirmedMs!.Value : context.NowMs;

@@ -64,7 +64,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
         if (outcome == Outcome.Applied)
             return TryReserveSpace();
         Release(removesLocks: false);
-        context.TransactionCounters.Conflicts++;
+        context.Node.TransactionCounters.Conflicts++;
         context.Outbox.Reply(pending.Origin, slotOwner.Replies.WithoutValue(pending.Request, slotOwner.NewestChosen, outcome));
         return false;
     }
@@ -78,7 +78,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
                 continue;
             if (state != slot)
                 _delayMs = Math.Max(_delayMs, Throttle(state, write.Record));
-            context.History.OnWritten(
+            context.Node.History.OnWritten(
                 state.Key,
                 pending.Request,
                 request!.Scope,
@@ -96,8 +96,8 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     /// <summary>Responds, and resumes the requests that wait for the keys.</summary>
     public void Complete()
     {
-        context.TransactionCounters.Commits++;
-        context.TransactionCounters.LoggedCommits++;
+        context.Node.TransactionCounters.Commits++;
+        context.Node.TransactionCounters.LoggedCommits++;
         var reply = slotOwner.Replies.WithoutValue(pending.Request, slotOwner.NewestChosen);
         context.Outbox.Reply(pending.Origin, reply with { VisibleVersion = _slotVersion, DelayMs = _delayMs });
         Release(removesLocks: !_commit!.KeepsLocks);

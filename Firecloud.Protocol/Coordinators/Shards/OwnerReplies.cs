@@ -26,15 +26,15 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     public Reply ForRead(Request request, Record record) =>
         request.Operation.IsGet
             ? FromCurrentRecord(request, record, Outcome.Applied)
-            : WithReadVersion(request, record, owner.NextVersion(), context.LatestWallMs);
+            : WithReadVersion(request, record, owner.NextVersion(), context.Node.LatestWallMs);
 
     /// <summary>Creates the reply to an atomic read. Pass null for the records to decline the read.</summary>
     public Reply ForAtomicRead(Request request, Record[]? records) =>
         WithoutValue(request, owner.NewestChosen) with
         {
             Records = records,
-            OwnerWallMs = context.LatestWallMs,
-            ClockUncertaintyMs = context.ClockUncertaintyMs,
+            OwnerWallMs = context.Node.LatestWallMs,
+            ClockUncertaintyMs = context.Node.ClockUncertaintyMs,
         };
 
     /// <summary>Creates a reply that carries only an outcome and no value, for an operation within a transaction.</summary>
@@ -80,7 +80,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
         if (request.Operation.Kind == OperationKind.Finish)
             return WithoutValue(request, record.Version);
         if (request.Operation.Kind == OperationKind.Lock)
-            return WithReadVersion(request, record, record.Version, record.Lock?.WallMs ?? context.LatestWallMs);
+            return WithReadVersion(request, record, record.Version, record.Lock?.WallMs ?? context.Node.LatestWallMs);
         var returnsCurrentValue = !decision.Writes || ReturnsNew(request);
         return CreateDoneReply(
             request,
@@ -150,7 +150,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             AssignedVersion = readVersion,
             VisibleVersion = record.Value is not null ? record.VisibleVersion : GetDeletionVersion(record),
             OwnerWallMs = wallMs,
-            ClockUncertaintyMs = Math.Max(0, wallMs - context.WallMs),
+            ClockUncertaintyMs = Math.Max(0, wallMs - context.Node.WallMs),
         };
 
     private Reply FromCurrentRecord(Request request, Record record, Outcome outcome) =>

@@ -12,15 +12,13 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// <param name="self">The index of the local member.</param>
 /// <param name="limits">The limits on the number and total size of the calls.</param>
 /// <param name="outbox">The outbox for requests to replicas.</param>
-/// <param name="previous">
-/// The table of the previous epoch, or null. Numbering continues from that table, so that no call ID is reused.
-/// </param>
+/// <param name="node">The source of the time and of the call IDs.</param>
 internal sealed class QuorumCallTable(
     Configuration configuration,
     int self,
     ProposerLimits limits,
     ProposerOutbox outbox,
-    QuorumCallTable? previous = null
+    ProposerNode node
 )
 {
     // The maximum time for which congestion postpones a retransmission. The limit is needed because the request may have been
@@ -34,21 +32,18 @@ internal sealed class QuorumCallTable(
     private long _backlogBytes;
     private long _averageResponseBytes; // The moving average of the size of one Prepare or Read response.
 
-    // Accept calls have even IDs, and all other calls have odd IDs.
-    private ulong _lastId = previous?._lastId ?? 0;
-
     /// <summary>Gets the queue that batches and hedges Prepare, Read and Confirm calls.</summary>
     public HedgedReads HedgedReads => field ??= new HedgedReads(this, configuration.Votes, self, limits, outbox);
 
     public CatchUpWindow CatchUp { get; } = new(limits.RetransmitAfterMs);
 
-    /// <summary>Gets or sets the current monotonic time, in milliseconds.</summary>
-    public long NowMs { get; set; } = previous?.NowMs ?? 0;
+    /// <inheritdoc cref="ProposerNode.NowMs"/>
+    public long NowMs => node.NowMs;
 
     public int Count => _calls.Count;
 
-    /// <summary>Gets the ID of the latest call. Later calls have higher IDs.</summary>
-    public ulong LastId => _lastId;
+    /// <summary>Gets the ID of the latest call. Later calls have higher IDs, and only Accept calls have even ones.</summary>
+    public ulong LastId => node.LastCallId;
 
     /// <summary>Gets the approximate memory usage of all calls, in bytes.</summary>
     public long Bytes { get; private set; }
@@ -235,14 +230,14 @@ internal sealed class QuorumCallTable(
 
     private ulong NextAcceptCallId()
     {
-        _lastId = (_lastId | 1) + 1;
-        return _lastId;
+        node.LastCallId = (node.LastCallId | 1) + 1;
+        return node.LastCallId;
     }
 
     private ulong NextReadCallId()
     {
-        _lastId = (_lastId + 1) | 1;
-        return _lastId;
+        node.LastCallId = (node.LastCallId + 1) | 1;
+        return node.LastCallId;
     }
 
     private T Start<T>(T call, byte[]? delta = null)

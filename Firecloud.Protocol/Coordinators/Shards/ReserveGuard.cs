@@ -41,10 +41,10 @@ internal sealed class ReserveGuard(ProposerContext context)
     /// </summary>
     public ReplyStatus? GetRejectionReason(Request request)
     {
-        var isLimited = (IsActive || context.Caches.IsFull) && request.Attempt == 1 && AddsData(request);
+        var isLimited = (IsActive || context.Node.Caches.IsFull) && request.Attempt == 1 && AddsData(request);
         return !isLimited ? null
             : IsActive ? ReplyStatus.DiskFull
-            : context.Caches.Admit(request);
+            : context.Node.Caches.Admit(request);
     }
 
     /// <summary>Charges the write of a request to the budget.</summary>

@@ -50,7 +50,7 @@ internal sealed class ShardBallot(ProposerContext context, int shard)
 
     private ulong NextRound =>
         HighestSeen.IsNone
-            ? Ballot.GetFirstRound(context.Configuration.Epoch, context.WallMs)
+            ? Ballot.GetFirstRound(context.Configuration.Epoch, context.Node.WallMs)
             : Math.Max(HighestSeen.Round, Local.Round) + 1;
 
     /// <summary>Takes a new ballot that is higher than every ballot seen so far.</summary>

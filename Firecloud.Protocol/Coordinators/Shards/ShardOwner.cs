@@ -494,7 +494,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Replies and returns true if the client of a write has left, and the key may have been written since.</summary>
     public bool TryRejectAsOvertaken(KeyState state, in PendingOperation pending)
     {
-        if (context.History.FindLaterWrite(pending.Request, Shard, state.Latest!, context.NowMs) is not { } other)
+        if (context.Node.History.FindLaterWrite(pending.Request, Shard, state.Latest!, context.NowMs) is not { } other)
             return false;
         var reply = Replies.NotExecuted(pending.Request, ReplyStatus.Overtaken) with { LaterWrite = other };
         context.Outbox.Reply(pending.Origin, reply);
@@ -504,7 +504,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Records that a request has settled a key without changing it, which overtakes the earlier writes too.</summary>
     public void OnSettled(KeyState state, Request request, WriteScope scope)
     {
-        context.History.OnWritten(state.Key, request, scope, state.Latest, storesRecord: false, context.NowMs);
+        context.Node.History.OnWritten(state.Key, request, scope, state.Latest, storesRecord: false, context.NowMs);
         context.Outbox.Announce(this); // No record shows the next owner that the shard was in use.
     }
 
@@ -547,7 +547,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         {
             Accept(state, ExpireIfDue(state).Apply(NextVersion(), request.Id, decision), pendingOperation, decision);
             if (TransactionKeys.IsSlot(request.Key.Span) && CommitRecord.IsCommit(decision.Value))
-                context.TransactionCounters.Commits++;
+                context.Node.TransactionCounters.Commits++;
         }
     }
 
@@ -576,12 +576,12 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             context.LockWaits.ReportIfOverdue(state, held, principalTag: 0, context.NowMs);
         else if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
             Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
-        else if (rules.Expiration.IsLease(state.Key, latest) && latest.EffectiveExpiresAt <= context.WallMs)
+        else if (rules.Expiration.IsLease(state.Key, latest) && latest.EffectiveExpiresAt <= context.Node.WallMs)
         {
             // The stored expiration time has passed, but the lease is still running on this node, so extend the stored time.
             // Otherwise, replicas would keep reporting this key as expired and crowd out the keys that really have expired.
             var remainingMs = latest.LeaseMs - (context.NowMs - state.KnownSinceMs);
-            Accept(state, latest.WithVersion(NextVersion(), context.WallMs + remainingMs), null, default);
+            Accept(state, latest.WithVersion(NextVersion(), context.Node.WallMs + remainingMs), null, default);
         }
         else if (latest.DueAt == 0 && latest.Version.Ballot != Ballot)
         {
@@ -592,10 +592,15 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     private Decision Decide(Operation operation, Record effective) =>
-        operation.Decide(effective, context.MaxValueBytes, context.LatestWallMs);
+        operation.Decide(effective, context.MaxValueBytes, context.Node.LatestWallMs);
 
     private long GetExpiryClockMs(KeyState state) =>
-        context.Rules.Expiration.GetExpiryClockMs(state.Key, state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);
+        context.Rules.Expiration.GetExpiryClockMs(
+            state.Key,
+            state.Latest!,
+            context.Node.WallMs,
+            context.NowMs - state.KnownSinceMs
+        );
 
     private void AcceptBlind(KeyState state, PendingOperation pendingOperation)
     {
@@ -620,7 +625,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             context.ExpiredValueItems += WriteThrottle.CountItems(state.Latest?.Value);
         context.ContendedKeys.OnWrite(this, state, record, pendingOperation?.Request, context.NowMs);
         if (pendingOperation is { Request: { Operation.Kind: not OperationKind.Lock } request })
-            context.History.OnWritten(state.Key, request, request.Scope, state.Latest, storesRecord: true, context.NowMs);
+            context.Node.History.OnWritten(state.Key, request, request.Scope, state.Latest, storesRecord: true, context.NowMs);
         if (pendingOperation is { IsFirstAttempt: false } retry)
             state.AddToHistory(new DedupEntry(retry.Request.Id, record.Version, decision.Outcome, decision.Number));
         StartAccept(state, record, pendingOperation, decision, CreateDelta(record, state.DeltaBase)).DelayMs = delayMs;
@@ -663,8 +668,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         return call;
     }
 
-    /// <inheritdoc cref="ProposerContext.NextVersion"/>
-    public RecordVersion NextVersion() => context.NextVersion(Ballot);
+    /// <inheritdoc cref="ProposerNode.NextVersion"/>
+    public RecordVersion NextVersion() => context.Node.NextVersion(Ballot);
 
     public void UpdateNewestChosen(RecordVersion version)
     {

@@ -37,7 +37,7 @@ internal sealed class Takeover(ProposerContext context, CommitLog log)
     {
         var holdsLog = log.Owner.IsOwner;
         if (!holdsLog)
-            context.History.OnTakeover(log.Owner.HighestSeen, context.HandOvers.LastRelease, context.NowMs);
+            context.Node.History.OnTakeover(log.Owner.HighestSeen, context.HandOvers.LastRelease, context.NowMs);
         TakeBallot(owner);
         if (holdsLog)
             return;
@@ -96,7 +96,7 @@ internal sealed class Takeover(ProposerContext context, CommitLog log)
         if (owner.IsOwner)
             return;
         owner.AcquireBallot();
-        context.History.EarlierOwners.OnBallotAcquired(owner.Shard, owner.Ballot);
+        context.Node.History.EarlierOwners.OnBallotAcquired(owner.Shard, owner.Ballot);
         _openings.Add(new Opening(owner) { Confirm = context.Calls.StartConfirm(owner) });
     }
 

@@ -67,9 +67,9 @@ internal sealed class TombstonePurger(ProposerContext context)
         var isLate = context.NowMs - call.StartedMs > 2 * context.Limits.ThrottleAfterMs || context.Calls.IsBacklogHalfFull;
         var indicatesSlowMember = call.IsInBacklog && isLate && call.StartedMs > _lastOutageMs;
         if (indicatesSlowMember)
-            context.PurgeThrottle.OnProgress(1, context.NowMs);
+            context.Node.Throttles.Purges.OnProgress(1, context.NowMs);
         else
-            context.PurgeThrottle.OnCaughtUp();
+            context.Node.Throttles.Purges.OnCaughtUp();
     }
 
     // Removes the oldest tombstone from the queue, and purges it if it is still the latest record of its key.

@@ -26,7 +26,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             return;
         var latest = owner.ExpireIfDue(state);
         var version = owner.NextVersion();
-        var requested = pending.Request.Operation.Step!.Lock! with { Version = version, WallMs = context.LatestWallMs };
+        var requested = pending.Request.Operation.Step!.Lock! with { Version = version, WallMs = context.Node.LatestWallMs };
         state.LockedSinceMs = context.NowMs;
         // The lock is stored even if the key has no value, so that the key's record is not purged during the transaction.
         owner.Accept(state, latest.Apply(version, pending.Request.Id, Unchanged, requested), pending, Unchanged);
@@ -47,7 +47,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             state.LockedSinceMs = context.NowMs;
         }
         state.AccessCount = 2; // Evicting the key from the cache would abort the transaction.
-        var reply = owner.Replies.WithReadVersion(pending.Request, latest, version, context.LatestWallMs);
+        var reply = owner.Replies.WithReadVersion(pending.Request, latest, version, context.Node.LatestWallMs);
         owner.DeferredReplies.Add(state, pending, reply with { IsSpeculative = true }, confirmed: true);
     }
 
@@ -64,7 +64,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             !state.IsCommitting
             && context.Rules.Transactions.PassesCheck(state.LastChange, pending.Request.Operation.ExpectedVersion);
         if (!passes)
-            context.TransactionCounters.Conflicts++;
+            context.Node.TransactionCounters.Conflicts++;
         var reply = owner.Replies.WithoutValue(
             pending.Request,
             state.Latest!.Version,
@@ -201,7 +201,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         }
         state.LockQueue ??= new LockQueue(this, state) { ResolveAtMs = held is null ? 0 : GetResolveAtMs(state, held) };
         context.LockWaits.Add(state.LockQueue, pending, context.NowMs);
-        context.TransactionCounters.LockWaits++;
+        context.Node.TransactionCounters.LockWaits++;
         return Reply(pending, ReplyStatus.Waiting);
     }
 
@@ -239,14 +239,17 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         var priority = pending.Request.Operation.Step?.WaitPriority ?? TransactionStep.AlwaysWaits;
         if (context.Rules.Transactions.MayWait(priority, held))
             return false;
-        context.TransactionCounters.Conflicts++;
+        context.Node.TransactionCounters.Conflicts++;
         ReplyConflict(pending);
         return true;
     }
 
     private bool TryRejectAsUnavailable(PendingOperation pending, TransactionLock held, bool includesSource)
     {
-        if (context.Router?.FindFailedCell(TransactionKeys.ForSlot(held.Id.Slot), includesSource, context.NowMs) is not { } cell)
+        if (
+            context.Node.Router?.FindFailedCell(TransactionKeys.ForSlot(held.Id.Slot), includesSource, context.NowMs)
+            is not { } cell
+        )
             return false;
         var reason =
             $"The key is locked by a transaction across cells, and cell {cell}, which stores its outcome, is unavailable. The "

@@ -32,7 +32,7 @@ public class BacklogTests
 
     private long MaxStored => _cluster.Stores.Max(store => store.Count);
 
-    private long Throttled => _cluster.Nodes.Sum(node => node.Proposer.Context.ThrottledWrites);
+    private long Throttled => _cluster.Nodes.Sum(node => node.Proposer.Context.Node.Throttles.ThrottledWrites);
 
     [Theory, InlineData(0), InlineData(60_000), InlineData(-60_000)]
     [Trait("Category", "Extended")]

@@ -127,7 +127,7 @@ public sealed class OvertakenWriteTests
     {
         var written = Run(OtherGateway, Make.Put("other"), arrivedMs: _nowMs).Chosen;
         var successor = new OwnerHarness(_replicas, self: 1);
-        successor.Proposer.Context.History.EarlierOwners.OnAnnouncement(new Announcement(0, _owner.Ballot, written), _nowMs);
+        successor.Proposer.Context.Node.History.EarlierOwners.OnAnnouncement(new Announcement(0, _owner.Ballot, written), _nowMs);
         _nowMs += 3000;
         successor.Proposer.OnTick(_nowMs);
         _owner = successor.BecomeOwner(above: _owner.Ballot);

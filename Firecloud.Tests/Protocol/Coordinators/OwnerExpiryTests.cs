@@ -21,7 +21,7 @@ public class OwnerExpiryTests
         var owner = CreateOwner(ExpirationMs - 1);
         var reply = owner.Run(2, Operation.Get with { ReturnsExpiry = true });
         Assert.Equal(("v", ExpirationMs), (Make.Text(reply.Value), reply.ExpiresAt));
-        owner.Proposer.Context.WallMs = ExpirationMs;
+        owner.Proposer.Context.Node.WallMs = ExpirationMs;
         reply = owner.Run(3, Operation.Get with { ReturnsExpiry = true });
         Assert.True(reply is { Value: null, ValueKnown: true, ExpiresAt: 0, VisibleVersion.IsNone: true });
         Assert.True(
@@ -53,7 +53,7 @@ public class OwnerExpiryTests
         Assert.Null(owner.ReplyTo(2)!.Value);
         // The value stays expired even though the clock of the next shard owner has not reached the expiration time.
         var next = new OwnerHarness(_replicas, self: 1).BecomeOwner(above: owner.Ballot);
-        next.Proposer.Context.WallMs = 1;
+        next.Proposer.Context.Node.WallMs = 1;
         Assert.Null(next.Run(3, Operation.Get).Value);
     }
 
@@ -67,7 +67,7 @@ public class OwnerExpiryTests
         Assert.Equal(Outcome.Applied, owner.ReplyTo(2)!.Outcome);
         Assert.Equal("w", Make.Text(owner.Run(3, Operation.Get).Value));
         // The new value has no expiration.
-        owner.Proposer.Context.WallMs = long.MaxValue;
+        owner.Proposer.Context.Node.WallMs = long.MaxValue;
         Assert.Equal("w", Make.Text(owner.Run(4, Operation.Get).Value));
     }
 
@@ -118,7 +118,7 @@ public class OwnerExpiryTests
             dropAfterMs: 10_000
         );
         Assert.True(owner.ReplyTo(2) is { Outcome: Outcome.NotMatched, ValueKnown: true, IsOutcomeRecorded: true });
-        owner.Proposer.Context.WallMs = ExpirationMs;
+        owner.Proposer.Context.Node.WallMs = ExpirationMs;
         owner.Run(3, Operation.Get);
         owner.Retry(2, Operation.CompareAndSet((byte[]?)null, Make.Bytes("w")));
         owner.DeliverAll();
@@ -130,9 +130,9 @@ public class OwnerExpiryTests
     {
         CreateOwner(ExpirationMs - 1);
         var reader = new OwnerHarness(_replicas, self: 1);
-        reader.Proposer.Context.WallMs = ExpirationMs - 1;
+        reader.Proposer.Context.Node.WallMs = ExpirationMs - 1;
         Assert.Equal("v", Make.Text(reader.Run(2, Operation.Get).Value));
-        reader.Proposer.Context.WallMs = ExpirationMs;
+        reader.Proposer.Context.Node.WallMs = ExpirationMs;
         Assert.Equal(ReplyStatus.Redirect, reader.Run(3, Operation.Get).Status);
     }
 
@@ -142,7 +142,7 @@ public class OwnerExpiryTests
         var owner = CreateOwner(ExpirationMs - 1);
         owner.Proposer.Expire(Make.Key);
         Assert.Empty(owner.Flush());
-        owner.Proposer.Context.WallMs = ExpirationMs;
+        owner.Proposer.Context.Node.WallMs = ExpirationMs;
         owner.Proposer.Expire(Make.Key);
         Assert.True(Assert.Single(owner.Flush()).Record!.IsTombstone);
     }
@@ -152,7 +152,7 @@ public class OwnerExpiryTests
     {
         var first = CreateOwner(ExpirationMs - 1);
         var owner = new OwnerHarness(_replicas).BecomeOwner(above: first.Ballot);
-        owner.Proposer.Context.WallMs = ExpirationMs;
+        owner.Proposer.Context.Node.WallMs = ExpirationMs;
         owner.Proposer.Expire(Make.Key);
         Assert.Equal(ReplicaOperation.Prepare, Assert.Single(owner.Flush()).Operation);
         owner.DeliverAll();
@@ -283,7 +283,7 @@ public class OwnerExpiryTests
             Assert.Equal(expectedExpiresAt, owner.Run(7 + (ulong)expectedExpiresAt, getWithExpiry).ExpiresAt);
         }
         var blind = new OwnerHarness(new ReplicaSet()).BecomeOwner();
-        blind.Proposer.Context.WallMs = 500;
+        blind.Proposer.Context.Node.WallMs = 500;
         blind.Run(1, Operation.Put(Make.Bytes("w")) with { ExpiresAt = 70, ExpiresFromNow = true });
         Assert.Equal(570, blind.Run(2, getWithExpiry).ExpiresAt);
         // A duration of 0 means no expiration, even if the expiration is relative.
@@ -296,18 +296,18 @@ public class OwnerExpiryTests
     {
         var owner = CreateOwner(ExpirationMs);
         owner.Run(2, Operation.Put(Make.Bytes("1")).WithExpiryOf(0, leaseMs: 250));
-        owner.Proposer.Context.WallMs += 200;
+        owner.Proposer.Context.Node.WallMs += 200;
         owner.Run(3, Operation.Increment(1));
-        owner.Proposer.Context.WallMs += 200;
+        owner.Proposer.Context.Node.WallMs += 200;
         owner.Run(
             4,
             Operation.FromUpdate(new Update { Change = UpdateChange.Append, Expiry = ExpiryRule.Keep }, Make.Bytes("0"))
         );
 
         var next = new OwnerHarness(_replicas, self: 1).BecomeOwner(above: owner.Ballot);
-        next.Proposer.Context.WallMs = ExpirationMs + 649;
+        next.Proposer.Context.Node.WallMs = ExpirationMs + 649;
         Assert.Equal("20", Make.Text(next.Run(5, Operation.Get).Value));
-        next.Proposer.Context.WallMs++;
+        next.Proposer.Context.Node.WallMs++;
         Assert.Null(next.Run(6, Operation.Get).Value);
     }
 
@@ -316,10 +316,10 @@ public class OwnerExpiryTests
     {
         var owner = new OwnerHarness(_replicas) { Key = LockKey }.BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
         var context = owner.Proposer.Context;
-        context.WallMs = ExpirationMs;
+        context.Node.WallMs = ExpirationMs;
         var lease = Operation.Put(Make.Bytes("v")) with { ExpiresAt = 250, ExpiresFromNow = true, IsLease = true };
         owner.Run(1, lease);
-        context.WallMs = 10 * ExpirationMs;
+        context.Node.WallMs = 10 * ExpirationMs;
         owner.Proposer.OnTick(context.NowMs + 249);
         Assert.Equal("v", Make.Text(owner.Run(2, Operation.Get).Value));
         // Renewing the lease restarts its full duration.
@@ -333,7 +333,7 @@ public class OwnerExpiryTests
         Assert.Equal("v", Make.Text(owner.Run(4, Operation.Get).Value));
         // A new shard owner restarts the lease's full duration.
         var next = new OwnerHarness(_replicas, self: 1) { Key = LockKey }.BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
-        next.Proposer.Context.WallMs = 10 * ExpirationMs;
+        next.Proposer.Context.Node.WallMs = 10 * ExpirationMs;
         Assert.Equal("v", Make.Text(next.Run(5, Operation.Get).Value));
         next.Proposer.OnTick(next.Proposer.Context.NowMs + 250);
         Assert.Null(next.Run(6, Operation.Get).Value);
@@ -350,7 +350,7 @@ public class OwnerExpiryTests
         for (var now = 0; now <= 7000; now += 500)
         {
             owner.Proposer.OnTick(now);
-            owner.Proposer.Context.WallMs = ExpirationMs + now;
+            owner.Proposer.Context.Node.WallMs = ExpirationMs + now;
             foreach (var other in others)
                 owner.Submit(number++, Operation.Put(Make.Bytes("w")), other);
             owner.DeliverAll();
@@ -373,7 +373,7 @@ public class OwnerExpiryTests
             old.Ballot,
             quorum: [0, 1]
         );
-        old.Proposer.Context.WallMs = next.Proposer.Context.WallMs = 1;
+        old.Proposer.Context.Node.WallMs = next.Proposer.Context.Node.WallMs = 1;
         next.Submit(2, Operation.Get, new Key("other"));
         next.Deliver(0, 1);
         next.DropPendingMessages();
@@ -411,7 +411,7 @@ public class OwnerExpiryTests
         var replicas = new ReplicaSet();
         var old = new OwnerHarness(replicas, self: 3) { Key = LockKey }.BecomeOwner();
         var next = new OwnerHarness(replicas, self: 0, OwnerHarness.LimitsWithCache(0)) { Key = LockKey };
-        old.Proposer.Context.WallMs = next.Proposer.Context.WallMs = 1;
+        old.Proposer.Context.Node.WallMs = next.Proposer.Context.Node.WallMs = 1;
         old.Run(1, TakeLock("A"));
         next.BecomeOwner(old.Ballot);
         for (var second = 0ul; second <= 10; second++)
@@ -431,7 +431,7 @@ public class OwnerExpiryTests
         var owner = new OwnerHarness(_replicas) { Key = LockKey }.BecomeOwner();
         owner.Run(1, Operation.Put(Make.Bytes("v")) with { ExpiresAt = 250, ExpiresFromNow = true, IsLease = true });
         var next = new OwnerHarness(_replicas, self: 1) { Key = LockKey }.BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
-        next.Proposer.Context.WallMs = 10 * ExpirationMs;
+        next.Proposer.Context.Node.WallMs = 10 * ExpirationMs;
         next.Proposer.Expire(LockKey);
         next.Flush();
         next.DeliverAll();
@@ -485,7 +485,7 @@ public class OwnerExpiryTests
         var limits = OwnerHarness.Limits with { TombstonePurgeDelayMs = dropAfterMs };
         var owner = new OwnerHarness(_replicas, limits: limits).BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
         owner.Run(1, Operation.Put(Make.Bytes(value), returnsOld: true) with { ExpiresAt = ExpirationMs });
-        owner.Proposer.Context.WallMs = wallMs;
+        owner.Proposer.Context.Node.WallMs = wallMs;
         if (nextOperation is null)
             return owner;
         if (retry)

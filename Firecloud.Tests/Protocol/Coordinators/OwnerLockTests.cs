@@ -46,7 +46,10 @@ public sealed class OwnerLockTests
         Assert.Equal(Outcome.Applied, _owner.ReplyTo(7)!.Outcome);
         Assert.Equal(
             (6, 1),
-            (_owner.Proposer.Context.TransactionCounters.LockWaits, _owner.Proposer.Context.TransactionCounters.Conflicts)
+            (
+                _owner.Proposer.Context.Node.TransactionCounters.LockWaits,
+                _owner.Proposer.Context.Node.TransactionCounters.Conflicts
+            )
         );
     }
 
@@ -207,8 +210,8 @@ public sealed class OwnerLockTests
         owner.Run(2, Lock(Holder));
         for (var n = 3ul; n < 8; n++)
             owner.Submit(n, Get, other);
-        owner.Proposer.Context.Calls.NowMs += ageMs;
-        owner.Proposer.Context.WallMs += wallStepMs;
+        owner.Proposer.Context.Node.NowMs += ageMs;
+        owner.Proposer.Context.Node.WallMs += wallStepMs;
 
         Assert.Equal(ReplyStatus.Busy, owner.Run(10, Get).Status);
         Assert.Equal(resolved, owner.Proposer.Context.LockWaits.Overdue.Count);

@@ -69,7 +69,7 @@ public class KeyTransactionTests
     public void Expiration_between_the_bounds_of_the_cluster_time_has_not_passed()
     {
         var owner = CreateOwner(0);
-        owner.Proposer.Context.ClockUncertaintyMs = 60_000;
+        owner.Proposer.Context.Node.ClockUncertaintyMs = 60_000;
         var read = owner.Run(10, TransactionStep.WaitingPeek).ToResult();
         var transaction = new KeyTransaction(read);
 
@@ -141,7 +141,7 @@ public class KeyTransactionTests
     private static OwnerHarness CreateOwner(int initialState)
     {
         var owner = new OwnerHarness().BecomeOwner();
-        owner.Proposer.Context.WallMs = Now;
+        owner.Proposer.Context.Node.WallMs = Now;
         if (initialState > 0)
             owner.Run(1, Make.Put("5") with { ExpiresAt = initialState == 2 ? Now + 500 : 0 });
         if (initialState == 4)

@@ -151,7 +151,7 @@ public sealed class TransactionCostTests
         await using var other = await server.ConnectAsync();
         await client.ExecuteAsync("MSET", "lock", "0", "token", "0");
         _cluster.RunUntil(_cluster.NowMs + 1000);
-        var throttle = _cluster.Nodes[Owner].Proposer.Context.ExpirationThrottle;
+        var throttle = _cluster.Nodes[Owner].Proposer.Context.Node.Throttles.Expirations;
         throttle.OnProgress(1, _cluster.NowMs - 1000);
         throttle.OnProgress(1, _cluster.NowMs);
         var startMs = _cluster.NowMs;

@@ -34,7 +34,8 @@ public sealed class TransactionProtocolTests
         Assert.All(Keys, key => Assert.Equal(ResultKind.Done, Call(key, Make.Put("old")).Kind));
     }
 
-    private IEnumerable<TransactionCounters> Counters => _cluster.Nodes.Select(node => node.Proposer.Context.TransactionCounters);
+    private IEnumerable<TransactionCounters> Counters =>
+        _cluster.Nodes.Select(node => node.Proposer.Context.Node.TransactionCounters);
 
     [Theory, InlineData(false, false), InlineData(false, true), InlineData(true, false), InlineData(true, true)]
     [InlineData(false, true, true)] // A lock in memory does not delay gets, and its commit removes it.
@@ -268,7 +269,7 @@ public sealed class TransactionProtocolTests
     public void Transaction_that_sets_expiration_times_is_throttled_only_after_its_result(long expiresAt, bool usesLog)
     {
         _usesLog = usesLog;
-        var throttle = _cluster.Nodes[0].Proposer.Context.ExpirationThrottle;
+        var throttle = _cluster.Nodes[0].Proposer.Context.Node.Throttles.Expirations;
         throttle.OnProgress(1, _cluster.NowMs - 1000);
         throttle.OnProgress(1, _cluster.NowMs);
 

@@ -93,7 +93,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
         // A flush can be the first message after a pause.
         if (_pausedFromMs >= 0)
             ReplayIdleTicks();
-        simulation.Transactions?.Counters.Add(Coordinator.Proposer.Context.TransactionCounters);
+        simulation.Transactions?.Counters.Add(Coordinator.Proposer.Context.Node.TransactionCounters);
     }
 
     /// <summary>

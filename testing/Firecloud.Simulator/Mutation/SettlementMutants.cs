@@ -43,7 +43,7 @@ internal static class SettlementMutants
             "EarlierOwnerOvertakesNothing",
             "An owner ignores the records of earlier owners when it looks for a later write.",
             LateWriteSwarms.DepartedClients,
-            new Patch("[|context.History.OnLoaded(state.Key, owner.Shard, record, context.NowMs);|]", "")
+            new Patch("[|context.Node.History.OnLoaded(state.Key, owner.Shard, record, context.NowMs);|]", "")
         ) with
         {
             UnitTest = "Write_of_an_earlier_owner_counts_from_the_takeover",
