@@ -19,7 +19,8 @@ public sealed class ExpiredEventTests
     public async Task Key_that_is_written_right_after_its_expiration_causes_the_event_expired(string write, int cachedKeys)
     {
         var clock = new ManualWallClock();
-        var settings = $"firecloud.advanced.coordinator.max-cached-keys = {cachedKeys}";
+        // The cluster time would run ahead of the stopped clock, and a key that is written then would never expire.
+        var settings = $"firecloud.advanced {{ coordinator.max-cached-keys = {cachedKeys}, health.max-clock-skew = 0 }}";
         await using var cluster = await InProcessCluster.StartWithRespAsync("", settings, [1, 1, 1], clock);
         await using RespTestClient writer = await cluster.ConnectAsync(),
             subscriber = await cluster.ConnectAsync(2);
