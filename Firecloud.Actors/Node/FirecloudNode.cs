@@ -363,6 +363,8 @@ public sealed class FirecloudNode : IExtension, IStore
         RangeScope? scope = null
     )
     {
+        if (cancellationToken.IsCancellationRequested)
+            return Task.FromCanceled<RangeResponse>(cancellationToken);
         if (_context.TestHooks?.FilterRangeRequest() is { } refusal)
             return Task.FromResult(RangeResponse.Refused(refusal));
         var local = new LocalRangeRequest(request, scope ?? user.Scope, flow ?? new Flow(user.Name));
