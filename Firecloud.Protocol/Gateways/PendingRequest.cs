@@ -1,4 +1,3 @@
-using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
@@ -162,13 +161,8 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// <summary>Gets or sets a value indicating whether a later write of the key has stopped the request.</summary>
     internal bool IsOvertaken { get; set; }
 
-    /// <summary>Gets or sets the scope of the write, which by default is that of its operation.</summary>
-    [AllowNull]
-    internal WriteScope Scope
-    {
-        get => field ?? WriteScope.Of(Operation);
-        set;
-    }
+    /// <summary>Gets the scope of the write, which by default is that of its operation.</summary>
+    internal virtual WriteScope Scope => WriteScope.Of(Operation);
 
     /// <inheritdoc cref="WriteArrival.ClearedToken" path="/summary"/>
     internal long ClearedToken { get; set; }

@@ -84,14 +84,15 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     /// <param name="submit">Passes a request to the gateway.</param>
     /// <param name="flow">The flow to which the requests are charged.</param>
     /// <param name="completed">Runs when all requests have a result.</param>
-    public void Start(Action<PendingRequest> submit, Flow flow, Action completed)
+    /// <param name="workspace">The keys of the phase's transaction, which supply the scopes of its writes, or null.</param>
+    public void Start(Action<PendingRequest> submit, Flow flow, Action completed, Workspace? workspace = null)
     {
         var remaining = requests.Count + 1;
         Action onResult = OnResult;
         Results = new OperationResult[requests.Count];
         for (var i = 0; i < requests.Count; i++)
             submit(
-                new PhaseRequest(this, i, onResult)
+                new PhaseRequest(this, i, workspace?.GetScope(requests[i].Key), onResult)
                 {
                     Flow = flow,
                     IsInternal = true,
@@ -109,9 +110,11 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
         }
     }
 
-    private sealed class PhaseRequest(Phase phase, int index, Action completed)
+    private sealed class PhaseRequest(Phase phase, int index, WriteScope? scope, Action completed)
         : PendingRequest(phase.Requests[index].Key, phase.Requests[index].Operation, phase.TimeoutMs)
     {
+        internal override WriteScope Scope => scope ?? base.Scope;
+
         public override void Complete(in OperationResult result)
         {
             phase.Results[index] = phase.Filter is null ? result : phase.Filter(Key, result);

@@ -235,7 +235,9 @@ internal static class GatewayCodec
         var count = reader.ReadByte();
         if (count > WriteScope.MaxParts)
             throw new MalformedBytesException($"A write lists {count} parts, but the limit is {WriteScope.MaxParts}.");
-        WritePart[] parts = count == 0 ? [] : new WritePart[count];
+        if (count == 0)
+            return WriteScope.Of(effect);
+        var parts = new WritePart[count];
         for (var i = 0; i < parts.Length; i++)
             parts[i] = new WritePart((uint)reader.ReadVarint(), (WriteEffect)reader.ReadEnum((byte)WriteEffect.Replaces));
         return new WriteScope(effect, parts);

@@ -85,7 +85,7 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     /// </summary>
     public List<Announcement> TakeAnnouncements()
     {
-        var announcements = new List<Announcement>();
+        var announcements = new List<Announcement>(_toAnnounce.Count);
         foreach (var owner in _toAnnounce)
         {
             if (owner.IsOwner)

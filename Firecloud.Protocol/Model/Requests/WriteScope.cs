@@ -53,6 +53,16 @@ internal sealed record WriteScope(WriteEffect Effect, WritePart[] Parts)
     /// </summary>
     public bool IsJoint { get; init; }
 
+    /// <summary>Returns the shared scope without parts that has an effect.</summary>
+    public static WriteScope Of(WriteEffect effect) =>
+        effect switch
+        {
+            WriteEffect.Adds => Adds,
+            WriteEffect.Takes => Takes,
+            WriteEffect.Replaces => Replaces,
+            _ => Unknown,
+        };
+
     /// <summary>Returns the scope of an operation on a whole key.</summary>
     public static WriteScope Of(Operation operation) =>
         operation switch
@@ -75,8 +85,8 @@ internal sealed record WriteScope(WriteEffect Effect, WritePart[] Parts)
     /// <summary>Returns the scope of this write and another one of the same key.</summary>
     public WriteScope Merge(WriteScope other)
     {
-        var isCovered = other.Effect <= Effect && (IsJoint || !other.IsJoint) && Array.TrueForAll(other.Parts, Parts.Contains);
-        if (isCovered)
+        var hasParts = !other.Parts.AsSpan().ContainsAnyExcept(Parts);
+        if (other.Effect <= Effect && (IsJoint || !other.IsJoint) && hasParts)
             return this;
         var effect = other.Effect > Effect ? other.Effect : Effect;
         WritePart[] parts = [.. Parts.Union(other.Parts)];

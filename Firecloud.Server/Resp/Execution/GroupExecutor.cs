@@ -94,9 +94,7 @@ internal sealed class GroupExecutor(ServerContext server)
     {
         var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         var requests = new List<PendingRequest>(phase.Requests.Count);
-        phase.Start(requests.Add, flow, done.SetResult);
-        foreach (var request in requests)
-            request.Scope = workspace?.GetScope(request.Key);
+        phase.Start(requests.Add, flow, done.SetResult, workspace);
         server.Node.Submit(requests);
         return done.Task;
     }

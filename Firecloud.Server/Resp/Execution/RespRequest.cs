@@ -86,7 +86,7 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
 
     /// <summary>Creates the request that sends the operation directly to the key's owner.</summary>
     public PendingRequest ToDirect(Flow flow, WriteScope? scope, int timeoutMs) =>
-        new DirectRequest(this, timeoutMs) { Flow = flow, Scope = scope };
+        new DirectRequest(this, scope, timeoutMs) { Flow = flow };
 
     private void Complete(in OperationResult result)
     {
@@ -95,9 +95,11 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
         batch.OnCompleted(result);
     }
 
-    private sealed class DirectRequest(RespRequest request, int timeoutMs)
+    private sealed class DirectRequest(RespRequest request, WriteScope? scope, int timeoutMs)
         : PendingRequest(request.Key, request.Operation, timeoutMs)
     {
+        internal override WriteScope Scope => scope ?? base.Scope;
+
         public override void Complete(in OperationResult result) => request.Complete(result);
     }
 }
