@@ -10,12 +10,12 @@ using Firecloud.Client.Locks;
 using Firecloud.Client.Ranges;
 using Firecloud.Client.Transactions;
 using Firecloud.Client.Watches;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Transport;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 

@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using System.Runtime.Versioning;
+using Firecloud.Common.Runtime;
 using Firecloud.Host.Shell;
 
 namespace Firecloud.Host;
@@ -25,7 +26,7 @@ internal static class PrivateFiles
     public static void RestrictUmask()
     {
         if (!OperatingSystem.IsWindows())
-            _ = umask(GroupAndOthers);
+            _ = Libc.umask(GroupAndOthers);
     }
 
     /// <summary>
@@ -52,22 +53,13 @@ internal static class PrivateFiles
         try
         {
             return path is not null
-                && statx(WorkingDirectory, Libc.ToCString(path), 0, OwnerField, status) == 0
+                && Libc.statx(WorkingDirectory, Libc.ToCString(path), 0, OwnerField, status) == 0
                 && (status[0] & OwnerField) != 0
-                && status[OwnerWord] == geteuid();
+                && status[OwnerWord] == Libc.geteuid();
         }
         catch (EntryPointNotFoundException)
         {
             return false; // Older versions of musl have no statx.
         }
     }
-
-    [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static extern int statx(int directory, byte[] path, int flags, uint fields, [Out] uint[] status);
-
-    [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static extern uint geteuid();
-
-    [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static extern uint umask(uint mask);
 }

@@ -4,7 +4,7 @@
 // The runtime overwrites the profile in place and may crash on a corrupt one. Each process therefore moves the profile to a
 // private path, and moves the new recording back only when it is complete. A profile that causes a crash is never used again.
 using System.Runtime;
-using Firecloud.Transport.Runtime;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Host;
 

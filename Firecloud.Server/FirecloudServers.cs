@@ -2,12 +2,12 @@ using System.Net;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
+using Firecloud.Common.Timing;
 using Firecloud.Server.Access;
 using Firecloud.Server.Kv739;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Switchovers;
 using Firecloud.Server.Web;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server;
 

@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
+using Firecloud.Common.Runtime;
 using RocksDbSharp;
 
 namespace Firecloud.Storage;
@@ -40,7 +41,7 @@ internal static class RocksLibrary
         {
             try
             {
-                if (unshare(CloneFs) == 0)
+                if (Libc.unshare(CloneFs) == 0)
                     Preload();
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException or TypeLoadException)
@@ -97,7 +98,4 @@ internal static class RocksLibrary
             return e;
         }
     }
-
-    [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static extern int unshare(int flags);
 }

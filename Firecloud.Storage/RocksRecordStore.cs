@@ -8,6 +8,7 @@
 // A failed sync makes the store permanently unusable, because RocksDB may or may not have kept the batch.
 using System.Diagnostics;
 using System.Runtime.InteropServices;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

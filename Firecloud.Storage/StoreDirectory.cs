@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text.RegularExpressions;
-using Firecloud.Protocol.Files;
+using Firecloud.Common.Files;
 
 namespace Firecloud.Storage;
 

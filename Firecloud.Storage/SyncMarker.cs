@@ -12,7 +12,8 @@
 // lag after a power loss, which only weakens the check.
 using System.Buffers.Binary;
 using System.IO.Hashing;
-using Firecloud.Protocol.Files;
+using Firecloud.Common.Files;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 using Microsoft.Win32.SafeHandles;
 

@@ -4,9 +4,9 @@ using Akka.Actor.Setup;
 using Akka.Configuration;
 using Akka.Event;
 using Akka.Remote;
+using Firecloud.Common.Runtime;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Transport;

@@ -15,15 +15,16 @@ using Akka.Configuration;
 using Akka.Event;
 using Akka.Remote;
 using Akka.Remote.Transport;
+using Firecloud.Common.Addresses;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Settings;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport;
 

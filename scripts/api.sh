@@ -10,7 +10,7 @@ export LC_ALL=C
 
 # The projects are listed in dependency order, because a project builds only after its dependencies have built without errors.
 projects=(
-    Firecloud.{Protocol,Transport,Storage,Actors,Client,Server}
+    Firecloud.{Common,Protocol,Transport,Storage,Actors,Client,Server}
     integrations/Firecloud.{Extensions,Akka.Hosting,Akka.Node,Akka.Discovery,Akka.Persistence,Aspire.Hosting,Testing}
 )
 for project in "${projects[@]}"; do

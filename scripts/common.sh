@@ -133,7 +133,7 @@ previous_release() {
 }
 
 newer_sources() {
-    find "$root"/Firecloud.{Protocol,Transport,Storage,Actors,Client,Server,Host} "$root/hocon" "$root"/*.props "$root/global.json" \
+    find "$root"/Firecloud.{Common,Protocol,Transport,Storage,Actors,Client,Server,Host} "$root/hocon" "$root"/*.props "$root/global.json" \
         \( -name bin -o -name obj \) -prune -o -type f -newer "$1" -print | head -n 1
 }
 

@@ -1,7 +1,7 @@
 using System.Net;
 using System.Text;
 using Akka.Event;
-using Firecloud.Transport.Logs;
+using Firecloud.Common.Logs;
 
 namespace Firecloud.Actors.Access;
 

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -8,7 +9,6 @@ using Firecloud.Protocol.Ranges;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Access;
 

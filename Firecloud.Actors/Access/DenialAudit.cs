@@ -2,10 +2,10 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Access;
 

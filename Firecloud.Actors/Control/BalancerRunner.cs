@@ -1,9 +1,9 @@
 using Akka.Event;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Control;
 

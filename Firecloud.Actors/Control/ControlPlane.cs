@@ -3,11 +3,11 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Runtime;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Control;
 

@@ -4,11 +4,12 @@ using Akka.Cluster;
 using Akka.Cluster.Tools.Singleton;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Settings;
-using Firecloud.Transport.Timing;
 using AkkaMember = Akka.Cluster.Member;
 using MemberStatus = Akka.Cluster.MemberStatus;
 

@@ -1,12 +1,12 @@
 using System.Diagnostics;
 using Firecloud.Actors.Load;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Coordinator;
 

@@ -1,10 +1,10 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
+using Firecloud.Common.Logs;
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Actors.Coordinator;
 

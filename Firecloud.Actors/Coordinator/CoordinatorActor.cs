@@ -40,6 +40,8 @@
 using Akka.Actor;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Coordinators.Quorums;
@@ -49,8 +51,6 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Runtime;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Coordinator;
 

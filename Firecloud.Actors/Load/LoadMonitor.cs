@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Load;
 

@@ -1,7 +1,7 @@
 using Akka.Actor;
+using Firecloud.Common.Logs;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Transport.Logs;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Load;
 

@@ -33,6 +33,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Messages;
@@ -41,7 +42,6 @@ using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Master;
 

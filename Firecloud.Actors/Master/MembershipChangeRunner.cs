@@ -2,6 +2,9 @@
 // requests go to the replicas. Each committed configuration is broadcast to all members.
 using Akka.Actor;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Addresses;
+using Firecloud.Common.Logs;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
@@ -10,8 +13,6 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Addresses;
-using Firecloud.Transport.Logs;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Master;
 

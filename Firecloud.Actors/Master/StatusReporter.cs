@@ -1,13 +1,13 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Master;
 

@@ -1,6 +1,6 @@
 using System.Text;
 using Akka.Event;
-using Firecloud.Protocol.Files;
+using Firecloud.Common.Files;
 
 namespace Firecloud.Actors.Node;
 

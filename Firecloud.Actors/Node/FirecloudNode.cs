@@ -7,6 +7,9 @@ using Firecloud.Actors.Master;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Services;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -20,9 +23,7 @@ using Firecloud.Protocol.Space;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 

@@ -1,7 +1,7 @@
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Health;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 

@@ -27,6 +27,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Messages;
@@ -36,7 +37,6 @@ using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 

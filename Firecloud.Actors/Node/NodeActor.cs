@@ -29,6 +29,7 @@ using Firecloud.Actors.Master;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Services;
+using Firecloud.Common.Dispatching;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -36,7 +37,6 @@ using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 

@@ -1,13 +1,13 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Logs;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Space;
 using Firecloud.Storage;
-using Firecloud.Transport.Logs;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Replica;
 

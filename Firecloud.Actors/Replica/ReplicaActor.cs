@@ -44,6 +44,8 @@ using System.Runtime.ExceptionServices;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -51,10 +53,8 @@ using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Replica;
 

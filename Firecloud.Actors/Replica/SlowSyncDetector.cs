@@ -1,5 +1,5 @@
 using System.Globalization;
-using Firecloud.Transport.Logs;
+using Firecloud.Common.Logs;
 
 namespace Firecloud.Actors.Replica;
 

@@ -1,9 +1,9 @@
 using Akka.Actor;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Messages;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Replica;
 

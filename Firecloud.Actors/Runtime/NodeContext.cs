@@ -4,6 +4,8 @@ using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Load;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Logs;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Coordinators.Quorums;
 using Firecloud.Protocol.Fairness;
@@ -15,9 +17,7 @@ using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Space;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport.Logs;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Runtime;
 

@@ -11,13 +11,13 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Space;
 using Firecloud.Storage;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Services;
 

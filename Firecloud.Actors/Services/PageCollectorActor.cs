@@ -17,6 +17,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -26,7 +27,6 @@ using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Space;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Storage;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Services;
 

@@ -15,6 +15,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -23,7 +24,6 @@ using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Services;
 

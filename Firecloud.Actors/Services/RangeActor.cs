@@ -18,6 +18,8 @@ using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Logs;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -26,9 +28,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
-using Firecloud.Transport.Logs;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Services;
 

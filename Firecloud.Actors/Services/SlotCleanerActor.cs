@@ -7,6 +7,7 @@
 //   PassEnded, Status.Failure  its own pass       nothing
 using Akka.Actor;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -16,7 +17,6 @@ using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Services;
 

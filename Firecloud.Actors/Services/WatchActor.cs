@@ -13,6 +13,7 @@ using Akka.Actor;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -21,7 +22,6 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Watch;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Services;
 

@@ -1,4 +1,5 @@
 using System.Globalization;
+using Firecloud.Common.Settings;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Settings;
 

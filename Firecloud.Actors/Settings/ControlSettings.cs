@@ -1,3 +1,4 @@
+using Firecloud.Common.Settings;
 using Firecloud.Protocol.Cells;
 using Firecloud.Transport.Settings;
 

@@ -1,6 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
 using Akka.Configuration;
+using Firecloud.Common.Addresses;
+using Firecloud.Common.Settings;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Settings;
 

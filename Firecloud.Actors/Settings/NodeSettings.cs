@@ -1,9 +1,10 @@
 using Akka.Configuration;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Settings;
 using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;

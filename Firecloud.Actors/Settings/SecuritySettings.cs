@@ -1,4 +1,5 @@
 using Akka.Configuration;
+using Firecloud.Common.Settings;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
@@ -148,7 +149,7 @@ internal sealed class SecuritySettings
         {
             if (paths.Find(path => $".{path}".EndsWith(unset["firecloud".Length..], StringComparison.Ordinal)) is { } misplaced)
                 throw new ConfigurationException(
-                    $"The setting {Secrets.Redact(misplaced)} is in the wrong section and has no effect. Move it to {unset}."
+                    $"The setting {SecretText.Redact(misplaced)} is in the wrong section and has no effect. Move it to {unset}."
                 );
         }
     }

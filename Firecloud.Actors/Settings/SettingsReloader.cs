@@ -3,6 +3,7 @@
 using System.Security.Cryptography;
 using Akka.Configuration;
 using Akka.Event;
+using Firecloud.Common.Settings;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;

@@ -1,9 +1,10 @@
 using System.Globalization;
 using System.IO.Hashing;
 using System.Text;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Settings;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;

@@ -1,5 +1,6 @@
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

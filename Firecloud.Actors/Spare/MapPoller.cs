@@ -4,6 +4,7 @@ using Akka.Discovery;
 using Akka.Event;
 using Firecloud.Actors.Control;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Addresses;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;

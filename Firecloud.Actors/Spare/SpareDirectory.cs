@@ -1,5 +1,5 @@
 using Firecloud.Actors.Settings;
-using Firecloud.Protocol.Files;
+using Firecloud.Common.Files;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 

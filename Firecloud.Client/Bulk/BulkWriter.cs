@@ -1,7 +1,7 @@
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Streaming;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Bulk;
 

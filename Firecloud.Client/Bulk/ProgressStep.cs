@@ -1,5 +1,5 @@
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Bulk;
 

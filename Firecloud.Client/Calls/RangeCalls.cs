@@ -1,11 +1,11 @@
 using Akka.Actor;
 using Firecloud.Client.Connections;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Calls;
 

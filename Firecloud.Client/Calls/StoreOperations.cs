@@ -1,9 +1,9 @@
 using Akka.Actor;
 using Firecloud.Client.Connections;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Calls;
 

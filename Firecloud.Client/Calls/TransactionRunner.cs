@@ -1,13 +1,13 @@
 using Firecloud.Client.Connections;
+using Firecloud.Common.Logs;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Logs;
-using Firecloud.Transport.Runtime;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Calls;
 

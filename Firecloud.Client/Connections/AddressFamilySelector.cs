@@ -4,9 +4,10 @@ using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Dispatch;
+using Firecloud.Common.Addresses;
+using Firecloud.Common.Dispatching;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Addresses;
-using Firecloud.Transport.Dispatching;
 
 namespace Firecloud.Client.Connections;
 

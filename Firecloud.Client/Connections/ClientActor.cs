@@ -19,17 +19,17 @@
 //   Flush, DeferredFlush            itself            the output that the other messages have queued
 using System.Diagnostics;
 using Akka.Actor;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Runtime;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Connections;
 

@@ -4,11 +4,13 @@ using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Event;
+using Firecloud.Common.Addresses;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Settings;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 
@@ -22,10 +24,10 @@ internal sealed class NoRouteException(string message, Exception cause) : Except
 
 internal static class ClientSystem
 {
-    private const string ErrorLogClass = "\"Firecloud.Transport.Logs.AkkaErrorLog, Firecloud.Transport\"";
+    private const string ErrorLogClass = "\"Firecloud.Common.Logs.AkkaErrorLog, Firecloud.Common\"";
     private const string WorkerExecutor = """
         {
-          executor = "Firecloud.Transport.Dispatching.InlineExecutorConfigurator, Firecloud.Transport"
+          executor = "Firecloud.Common.Dispatching.InlineExecutorConfigurator, Firecloud.Common"
           receive-thread = off
         }
         """;

@@ -1,6 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
+using Firecloud.Common.Runtime;
 using Firecloud.Protocol.Gateways;
-using Firecloud.Transport.Runtime;
 using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Client;

@@ -3,13 +3,13 @@
 using System.Net;
 using Akka.Actor;
 using Akka.Configuration;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Connections;
 

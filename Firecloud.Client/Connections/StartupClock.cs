@@ -1,5 +1,5 @@
 using System.Runtime;
-using Firecloud.Transport.Timing;
+using Firecloud.Common.Timing;
 
 namespace Firecloud.Client.Connections;
 

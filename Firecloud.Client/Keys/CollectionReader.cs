@@ -1,9 +1,9 @@
 using System.Diagnostics;
 using Firecloud.Client.Calls;
+using Firecloud.Common.Logs;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Client.Keys;
 

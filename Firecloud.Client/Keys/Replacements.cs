@@ -1,6 +1,6 @@
 using Firecloud.Client.Calls;
+using Firecloud.Common.Logs;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Client.Keys;
 

@@ -9,10 +9,10 @@
 // resumes. A resource that requires strict mutual exclusion must therefore check the fencing token, which is higher for each
 // later holder.
 using Firecloud.Client.Calls;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Watch;
-using Firecloud.Transport.Dispatching;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Locks;
 

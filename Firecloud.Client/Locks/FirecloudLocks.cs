@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using Firecloud.Client.Calls;
+using Firecloud.Common.Logs;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Client.Locks;
 

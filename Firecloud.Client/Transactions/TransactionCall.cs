@@ -1,10 +1,10 @@
 using System.Diagnostics;
 using Firecloud.Client.Calls;
 using Firecloud.Client.Keys;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Transactions;
 

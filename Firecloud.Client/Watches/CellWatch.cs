@@ -1,8 +1,8 @@
 using Firecloud.Client.Calls;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Watch;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Watches;
 

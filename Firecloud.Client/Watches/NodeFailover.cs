@@ -1,9 +1,9 @@
 using Firecloud.Client.Calls;
 using Firecloud.Client.Connections;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Watches;
 

@@ -1,8 +1,8 @@
 using System.Diagnostics;
 using Firecloud.Client;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Backup;
 

@@ -1,6 +1,6 @@
 using Firecloud.Client;
+using Firecloud.Common.Logs;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Backup;
 

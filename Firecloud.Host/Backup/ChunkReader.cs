@@ -1,10 +1,10 @@
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
+using Firecloud.Common.Logs;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Backup;
 

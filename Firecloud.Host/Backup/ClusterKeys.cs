@@ -2,8 +2,8 @@ using System.Collections.Concurrent;
 using Firecloud.Client;
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Ranges;
+using Firecloud.Common.Logs;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Backup;
 

@@ -1,8 +1,8 @@
 // For the guarantees of backup and restore, see docs/operations/backups.md.
 using Firecloud.Client;
 using Firecloud.Client.Bulk;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Backup;
 

@@ -1,4 +1,4 @@
-using Firecloud.Protocol.Files;
+using Firecloud.Common.Files;
 
 namespace Firecloud.Host.Backup;
 

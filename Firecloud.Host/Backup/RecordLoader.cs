@@ -5,6 +5,7 @@ using System.Text.Unicode;
 using Firecloud.Client;
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Calls;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;

@@ -1,8 +1,8 @@
 using System.CommandLine;
 using System.Text;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Files;
 using Firecloud.Host.Shell;
-using Firecloud.Protocol.Files;
 
 namespace Firecloud.Host.Commands;
 

@@ -1,7 +1,7 @@
 using System.Globalization;
 using Firecloud.Client;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Doctor;
 

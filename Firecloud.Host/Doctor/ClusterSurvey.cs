@@ -1,8 +1,9 @@
 using System.Text.Json;
 using Firecloud.Client;
+using Firecloud.Common.Addresses;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Transport.Addresses;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Doctor;
 

@@ -5,11 +5,12 @@ using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Protocol.Files;
+using Firecloud.Common.Addresses;
+using Firecloud.Common.Files;
+using Firecloud.Common.Runtime;
 using Firecloud.Server.Web;
 using Firecloud.Storage;
 using Firecloud.Transport.Addresses;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 

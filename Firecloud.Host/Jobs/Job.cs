@@ -1,7 +1,8 @@
 using System.Collections.Concurrent;
 using System.ComponentModel;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Host.Shell;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Jobs;
 

@@ -2,6 +2,7 @@ using System.ComponentModel;
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
+using Firecloud.Common.Runtime;
 using Firecloud.Host.Shell;
 
 namespace Firecloud.Host.Jobs;

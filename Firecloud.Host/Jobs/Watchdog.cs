@@ -1,5 +1,6 @@
 using System.ComponentModel;
 using System.Text;
+using Firecloud.Common.Runtime;
 using Firecloud.Host.Shell;
 using Microsoft.Win32.SafeHandles;
 

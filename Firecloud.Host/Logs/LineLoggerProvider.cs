@@ -1,5 +1,5 @@
 using Firecloud.Actors.Settings;
-using Firecloud.Transport.Logs;
+using Firecloud.Common.Logs;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Hosting.Systemd;

@@ -1,8 +1,8 @@
 using System.Diagnostics;
 using Firecloud.Client;
+using Firecloud.Common.Logs;
 using Firecloud.Host.Backup;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Migration;
 

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
 using Firecloud.Client;
+using Firecloud.Common.Addresses;
 using Firecloud.Host.Shell;
 using Firecloud.Transport.Addresses;
 

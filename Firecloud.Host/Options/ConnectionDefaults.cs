@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Runtime.CompilerServices;
 using Akka.Configuration;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Jobs;
 using Firecloud.Host.Settings;
 using Firecloud.Transport.Settings;

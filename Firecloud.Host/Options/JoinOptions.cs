@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Settings;
 using Firecloud.Transport.Settings;
 

@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using Akka.Configuration;
 using Firecloud.Client;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Settings;
 using Firecloud.Host.Shell;
 using Firecloud.Transport.Settings;

@@ -1,5 +1,6 @@
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
+using Firecloud.Common.Settings;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Settings;
@@ -33,7 +34,7 @@ internal static class ConfigFiles
             if (name is "akka" or "firecloud" || root.Substitutions.Any(s => HoconSyntax.Overlap(s.Path, name)))
                 continue;
             throw new ConfigurationException(
-                $"{layer.Locate(name)}: unknown top-level key '{Secrets.Redact(name)}'. Settings must be in the firecloud or akka section."
+                $"{layer.Locate(name)}: unknown top-level key '{SecretText.Redact(name)}'. Settings must be in the firecloud or akka section."
             );
         }
         return layer;
@@ -64,7 +65,7 @@ internal static class ConfigFiles
             throw syntax.References.Find(reference => e.Message == $"Unresolved substitution: {reference.Target}") is { } missing
                 ? syntax.Error(
                     missing.Path,
-                    $"${{{Secrets.Redact(missing.Target)}}} is not a setting of this file. Environment variables are not substituted.",
+                    $"${{{SecretText.Redact(missing.Target)}}} is not a setting of this file. Environment variables are not substituted.",
                     missing.Line
                 )
                 : new ConfigurationException(

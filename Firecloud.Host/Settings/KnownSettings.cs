@@ -1,6 +1,7 @@
 using Akka.Configuration;
 using Akka.Remote;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Settings;
 using Firecloud.Transport;
 using Firecloud.Transport.Settings;
 

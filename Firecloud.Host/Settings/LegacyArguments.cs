@@ -1,5 +1,6 @@
 using System.Globalization;
 using Akka.Configuration;
+using Firecloud.Common.Addresses;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Addresses;
 

@@ -2,6 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
+using Firecloud.Common.Settings;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Settings;

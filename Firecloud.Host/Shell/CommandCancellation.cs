@@ -1,4 +1,4 @@
-using Firecloud.Transport.Runtime;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Host.Shell;
 

@@ -10,8 +10,8 @@ using Firecloud.Client.Calls;
 using Firecloud.Client.Entries;
 using Firecloud.Client.Keys;
 using Firecloud.Client.Transactions;
+using Firecloud.Common.Logs;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Shell;
 

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Host.Shell;
 

@@ -1,5 +1,5 @@
 using System.Text;
-using Firecloud.Transport.Runtime;
+using Firecloud.Common.Runtime;
 using Microsoft.Win32.SafeHandles;
 
 namespace Firecloud.Host.Shell;

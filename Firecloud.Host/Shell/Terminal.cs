@@ -1,3 +1,5 @@
+using Firecloud.Common.Runtime;
+
 namespace Firecloud.Host.Shell;
 
 /// <summary>

@@ -1,8 +1,8 @@
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Logs;
 using Firecloud.Host.Logs;
 using Firecloud.Host.Shell;
 using Firecloud.Storage;
-using Firecloud.Transport.Logs;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;

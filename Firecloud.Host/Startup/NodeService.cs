@@ -4,12 +4,12 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Spare;
+using Firecloud.Common.Timing;
 using Firecloud.Server;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Web;
 using Firecloud.Transport;
 using Firecloud.Transport.Settings;
-using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 

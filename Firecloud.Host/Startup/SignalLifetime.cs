@@ -1,3 +1,4 @@
+using Firecloud.Common.Runtime;
 using Firecloud.Host.Shell;
 using Microsoft.Extensions.Hosting;
 

@@ -1,11 +1,12 @@
 using System.Diagnostics;
 using System.Net;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Settings;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 using Xunit;
 

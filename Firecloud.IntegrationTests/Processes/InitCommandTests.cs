@@ -1,6 +1,7 @@
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Settings;
 using Firecloud.Server.Access;
 using Firecloud.TestSupport.Clusters;
@@ -44,7 +45,7 @@ public sealed class InitCommandTests : IDisposable
             Assert.True(admin.Passwords[0].Matches(Encoding.UTF8.GetBytes(password)));
             secrets.Add((await File.ReadAllTextAsync(Path.Combine(directory, host, "secret"))).Trim());
         }
-        Assert.Null(Secrets.FindWeakness(Assert.Single(secrets)));
+        Assert.Null(SecretText.FindWeakness(Assert.Single(secrets)));
     }
 
     [Fact]

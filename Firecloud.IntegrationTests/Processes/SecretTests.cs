@@ -1,3 +1,4 @@
+using Firecloud.Common.Settings;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
@@ -60,7 +61,7 @@ public sealed class SecretTests : IAsyncLifetime
         Assert.Equal(Secrets.DeriveClientSecret(MemberSecret), printed.Output.TrimEnd('\n'));
         Assert.Equal(printed, await Command.RunAsync(WithSecret(MembersFile, "client-secret")));
         await TestSecrets.WriteAsync(ClientsFile, printed.Output);
-        Assert.Null(Secrets.FindWeakness((await Command.RunAsync(Command.Host("new-secret"))).Output.TrimEnd('\n')));
+        Assert.Null(SecretText.FindWeakness((await Command.RunAsync(Command.Host("new-secret"))).Output.TrimEnd('\n')));
 
         // Retry the first put until the two nodes have bootstrapped the cluster. Bootstrapping succeeds only if both nodes loaded
         // the same secret.
@@ -145,7 +146,7 @@ public sealed class SecretTests : IAsyncLifetime
         FileModes.Set(exposedFile, FileModes.OwnerOnlyFile);
         Assert.Equal(0, (await Command.RunAsync(Command.Host("client-secret", "--secret-file", exposedFile))).ExitCode);
         var printed = await Command.RunAsync(Command.Host("new-secret"));
-        Assert.True(printed.ExitCode == 0 && Secrets.FindWeakness(printed.Output.TrimEnd('\n')) is null, $"{printed}");
+        Assert.True(printed.ExitCode == 0 && SecretText.FindWeakness(printed.Output.TrimEnd('\n')) is null, $"{printed}");
         var withoutFile = await Command.RunAsync(Command.Host("client-secret"));
         Assert.True(
             withoutFile.ExitCode == 2 && withoutFile.Errors.Contains("--secret-file FILE", StringComparison.Ordinal),

@@ -10,6 +10,7 @@
 // their records.
 //
 // A configuration record is published only after a get or a successful compare-and-set has shown that it is committed.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -1,5 +1,6 @@
 // The B+-tree code performs no I/O. An operation records all missing pages at one tree level and stops. Its caller then fetches
 // them and runs the operation again. Nodes are immutable, so a stopped operation has no effect.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Collections;

@@ -5,6 +5,7 @@
 // are in range.
 //
 // A replica that has lost its state must not receive any request until it has recovered.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;

@@ -10,6 +10,7 @@
 // included in the next one.
 //
 // Flush holds responses back until the sync completes. Only operations that depend solely on synced state bypass the sync.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;

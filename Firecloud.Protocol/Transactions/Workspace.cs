@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 

@@ -2,6 +2,7 @@
 // misses no change while these cells keep the shards that they had when it last read its keys. Otherwise, it first follows the
 // cells of the newest cluster map, and then reads its keys again. See "Watches and published messages" in
 // docs/internals/cells.md.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;

@@ -8,6 +8,7 @@
 // Most messages between members are valid only in the sender's epoch. After the first epoch, these messages use format 2, which
 // puts the epoch before the body. Messages from gateways and operators are valid across epochs and always use format 1.
 using System.Buffers.Binary;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Wire;
@@ -164,18 +165,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             return 0;
         if (frame[0] == Format)
             return Configuration.FirstEpoch;
-        var epoch = 0UL;
-        var shift = 0;
-        foreach (var nextByte in frame[HeaderLength..])
-        {
-            epoch |= (ulong)(nextByte & 0x7F) << shift;
-            if ((nextByte & 0x80) == 0)
-                return epoch <= uint.MaxValue ? (uint)epoch : 0;
-            shift += 7;
-            if (shift > 28)
-                break;
-        }
-        return 0;
+        var rest = frame[HeaderLength..];
+        return Leb128.TryRead(ref rest, out var epoch) && epoch <= uint.MaxValue ? (uint)epoch : 0;
     }
 
     private void Write(ByteWriter writer, object message, ulong clusterId)

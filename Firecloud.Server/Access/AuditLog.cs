@@ -3,8 +3,8 @@ using System.Text;
 using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Logs;
 using Firecloud.Server.Limits;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Server.Access;
 

@@ -1,6 +1,6 @@
 using Akka.Event;
-using Firecloud.Transport.Logs;
-using Firecloud.Transport.Timing;
+using Firecloud.Common.Logs;
+using Firecloud.Common.Timing;
 
 namespace Firecloud.Server.Access;
 

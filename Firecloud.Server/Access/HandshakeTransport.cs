@@ -1,8 +1,8 @@
 using System.IO.Pipelines;
 using System.Net;
 using System.Runtime.CompilerServices;
+using Firecloud.Common.Dispatching;
 using Firecloud.Server.Limits;
-using Firecloud.Transport.Dispatching;
 using Microsoft.AspNetCore.Connections;
 
 namespace Firecloud.Server.Access;

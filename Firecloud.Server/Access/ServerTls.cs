@@ -4,8 +4,9 @@ using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Settings;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Server.Access;

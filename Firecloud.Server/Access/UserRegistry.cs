@@ -12,8 +12,8 @@ using System.Net;
 using System.Security.Cryptography;
 using System.Text;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Server.Limits;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Access;
 

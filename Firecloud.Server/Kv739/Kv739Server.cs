@@ -18,6 +18,7 @@ using Firecloud.Actors.Access;
 using Firecloud.Actors.Load;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -25,7 +26,6 @@ using Firecloud.Protocol.Model;
 using Firecloud.Server.Access;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Kv739;
 

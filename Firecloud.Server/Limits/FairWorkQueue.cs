@@ -1,8 +1,8 @@
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Fairness;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Limits;
 

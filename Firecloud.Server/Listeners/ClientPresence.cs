@@ -1,9 +1,9 @@
 using System.Net.Sockets;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
-using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 

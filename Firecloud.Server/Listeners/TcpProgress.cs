@@ -1,7 +1,7 @@
 using System.Net.Sockets;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
-using Firecloud.Transport.Runtime;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Server.Listeners;
 

@@ -5,8 +5,8 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Web;
 

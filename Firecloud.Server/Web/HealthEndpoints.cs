@@ -1,7 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Node;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 

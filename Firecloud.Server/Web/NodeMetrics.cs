@@ -5,10 +5,10 @@ using Akka.Actor;
 using Firecloud.Actors.Load;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Health;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Web;
 

@@ -6,11 +6,11 @@ using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Client.Entries;
 using Firecloud.Client.Watches;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Watch;
 using Firecloud.Server.Access;
-using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 

@@ -3,6 +3,7 @@
 // The wire encoding in ReplicaCodec is similar but deliberately separate, because messages may change with a new protocol
 // version, whereas stored bytes change only with a new storage format. Only the extension byte and the deduplication list
 // are shared.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 

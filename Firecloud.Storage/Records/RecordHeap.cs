@@ -5,6 +5,7 @@
 // The space of a removed block is reclaimed only when its segment is cleared. The caller must periodically find a sparse segment,
 // move the live blocks out and clear the segment, as in a log-structured file system (Rosenblum and Ousterhout, 1991).
 using System.Buffers.Binary;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 

@@ -4,13 +4,13 @@ using Akka.Event;
 using Akka.TestKit.Xunit2;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport.Remoting;
-using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Time.Testing;
 using Xunit.Abstractions;
 
@@ -37,7 +37,7 @@ public abstract class ConversationTestKit : TestKit
         """
         akka.loglevel = WARNING
         akka.test.single-expect-default = 10 s
-        akka.scheduler.implementation = "Firecloud.Transport.Timing.SleepingScheduler, Firecloud.Transport"
+        akka.scheduler.implementation = "Firecloud.Common.Timing.SleepingScheduler, Firecloud.Common"
         firecloud {
           members = ["node0:1000", "node1:1000", "node2:1000", "node3:1000"]
           votes = [2, 1, 1, 1]

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Backup;
 using Firecloud.Host.Commands.Backups;
 using Firecloud.Protocol.Messages;

@@ -8,6 +8,8 @@ using System.Text;
 using Akka.Actor;
 using Firecloud.Client;
 using Firecloud.Client.Connections;
+using Firecloud.Common.Addresses;
+using Firecloud.Common.Timing;
 using Firecloud.Host.Backup;
 using Firecloud.Host.Doctor;
 using Firecloud.Protocol.Gateways;
@@ -21,7 +23,6 @@ using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Logging.Abstractions;
 using Xunit;
 

@@ -1,5 +1,6 @@
 using System.Text.RegularExpressions;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Settings;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Settings;
 using Xunit;

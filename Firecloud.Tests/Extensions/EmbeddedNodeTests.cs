@@ -9,6 +9,7 @@ using Akka.Hosting;
 using Akka.Remote.Hosting;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
+using Firecloud.Common.Settings;
 using Firecloud.Hosting;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Settings;

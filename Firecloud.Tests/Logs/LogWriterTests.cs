@@ -1,8 +1,8 @@
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Common.Logs;
 using Firecloud.Host.Logs;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.Transport.Logs;
 using Xunit;
 
 namespace Firecloud.Tests.Logs;

@@ -1,8 +1,8 @@
 using System.Collections.Concurrent;
 using Akka.Event;
 using Firecloud.Client;
+using Firecloud.Common.Logs;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.Transport.Logs;
 using Xunit;
 
 namespace Firecloud.Tests.Logs;

@@ -1,11 +1,11 @@
 using Akka.Actor;
 using Firecloud.Client;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Timing;
 using Xunit;
 
 namespace Firecloud.Tests.MultiNode;

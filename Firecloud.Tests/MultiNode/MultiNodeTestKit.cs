@@ -51,7 +51,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
 
     private const string TestKitConfig = """
         akka { loglevel = WARNING, test.startup-timeout = 60 s }
-        akka.scheduler.implementation = "Firecloud.Transport.Timing.SleepingScheduler, Firecloud.Transport"
+        akka.scheduler.implementation = "Firecloud.Common.Timing.SleepingScheduler, Firecloud.Common"
         """;
 
     /// <summary>The setting that makes nodes run the control plane, as they do in production.</summary>

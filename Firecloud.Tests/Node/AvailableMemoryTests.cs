@@ -1,4 +1,4 @@
-using Firecloud.Transport.Runtime;
+using Firecloud.Common.Runtime;
 using Xunit;
 
 namespace Firecloud.Tests.Node;

@@ -1,10 +1,10 @@
 using System.Net.Sockets;
 using System.Text;
+using Firecloud.Common.Timing;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Time.Testing;
 using Xunit;
 

@@ -3,10 +3,10 @@ using System.Buffers;
 using System.IO.Pipelines;
 using System.Net;
 using System.Net.Sockets;
+using Firecloud.Common.Dispatching;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Sockets;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.Transport.Dispatching;
 using Microsoft.AspNetCore.Connections;
 using Xunit;
 

@@ -5,6 +5,7 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Settings;
 using Firecloud.Server.Access;
 using Firecloud.Tests.Security;
 using Firecloud.TestSupport.Clients;

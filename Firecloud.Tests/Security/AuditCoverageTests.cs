@@ -8,6 +8,7 @@ using Firecloud.Actors.Coordinator;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Client.Ranges;
+using Firecloud.Common.Logs;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -17,7 +18,6 @@ using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
-using Firecloud.Transport.Logs;
 using StackExchange.Redis;
 using Xunit;
 

@@ -4,6 +4,7 @@ using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
 using Akka.Event;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Doctor;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;

@@ -4,11 +4,11 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
+using Firecloud.Common.Runtime;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Tests.Protocol;
-using Firecloud.Transport.Runtime;
 using Xunit;
 
 namespace Firecloud.Tests.Settings;

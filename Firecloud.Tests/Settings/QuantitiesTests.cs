@@ -1,3 +1,4 @@
+using Firecloud.Common.Settings;
 using Firecloud.Transport.Settings;
 using Xunit;
 

@@ -1,6 +1,7 @@
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Settings;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport;

@@ -3,6 +3,7 @@ using Akka.Configuration;
 using Akka.Configuration.Hocon;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Settings;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;

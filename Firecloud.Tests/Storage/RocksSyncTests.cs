@@ -1,4 +1,5 @@
 // Tests when writes become durable, and how the store behaves after a sync fails.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;

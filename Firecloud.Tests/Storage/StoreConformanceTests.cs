@@ -1,4 +1,5 @@
 // Tests the IRecordStore contract against both the in-memory store and the RocksDB store.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;

@@ -1,5 +1,5 @@
 // Tests how the store distinguishes a corrupt data directory from other errors, and how it moves a corrupt directory aside.
-using Firecloud.Protocol.Files;
+using Firecloud.Common.Files;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;

@@ -1,5 +1,5 @@
 using System.Threading.Channels;
-using Firecloud.Transport.Dispatching;
+using Firecloud.Common.Dispatching;
 using Xunit;
 
 namespace Firecloud.Tests.Transport;

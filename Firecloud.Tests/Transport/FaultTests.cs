@@ -1,10 +1,10 @@
 // Tests real actor systems with packet loss, duplication, reordering and partitions injected below the session layer.
 using Akka.Actor;
 using Akka.Remote;
+using Firecloud.Common.Timing;
 using Firecloud.Tests.Cluster;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Timing;
 using Xunit;
 using Xunit.Abstractions;
 

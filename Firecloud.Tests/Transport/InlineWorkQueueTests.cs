@@ -3,9 +3,9 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using Akka.Actor;
 using Akka.Dispatch;
+using Firecloud.Common.Dispatching;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Remoting;
 using Xunit;
 

@@ -1,8 +1,8 @@
 // Tests, in virtual time, how the transport measures local scheduling delays and how the router extends its timeouts in response.
 // All times are in microseconds.
 using Firecloud.Actors.Coordinator;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Routing;
-using Firecloud.Transport.Timing;
 using Xunit;
 
 namespace Firecloud.Tests.Transport;

@@ -30,7 +30,7 @@ internal sealed class UdpSystem : IAsyncDisposable
           log-dead-letters-during-shutdown = off
           actor.provider = remote
           # Akka's default scheduler occasionally hangs at startup.
-          scheduler.implementation = "Firecloud.Transport.Timing.SleepingScheduler, Firecloud.Transport"
+          scheduler.implementation = "Firecloud.Common.Timing.SleepingScheduler, Firecloud.Common"
           coordinated-shutdown {
             run-by-clr-shutdown-hook = off
             run-by-actor-system-terminate = off

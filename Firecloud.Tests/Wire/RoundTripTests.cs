@@ -1,6 +1,7 @@
 // Tests that every message survives a round trip through the codec, and that the codec rejects malformed input.
 using System.Globalization;
 using CsCheck;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;

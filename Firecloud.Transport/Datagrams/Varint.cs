@@ -1,7 +1,8 @@
 // Variable-length unsigned integers of 1, 2, 4 or 8 bytes (RFC 9000, section 16). The top two bits of the first byte encode the
 // length, and the remaining bits hold the big-endian value. Most IDs, lengths and offsets need only one or two bytes.
 using System.Buffers.Binary;
-using Firecloud.Transport.Runtime;
+using Firecloud.Common.Primitives;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Transport.Datagrams;
 
@@ -19,7 +20,7 @@ internal static class Varint
 
     /// <summary>Writes a value to the start of a span, which must be large enough.</summary>
     /// <returns>The number of bytes written.</returns>
-    /// <exception cref="System.Diagnostics.UnreachableException">
+    /// <exception cref="InvariantViolationException">
     /// The value exceeds <see cref="Max"/>, which indicates a bug in the caller.
     /// </exception>
     public static int Write(Span<byte> destination, ulong value)

@@ -1,7 +1,7 @@
 // An outgoing handshake attempt, which either establishes a session with a peer or verifies that the peer still has the current
 // session. The lock of the owning link protects this class.
+using Firecloud.Common.Runtime;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Handshakes;

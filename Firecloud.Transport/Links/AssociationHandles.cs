@@ -2,8 +2,8 @@
 using Akka.Actor;
 using Akka.Event;
 using Akka.Remote.Transport;
+using Firecloud.Common.Dispatching;
 using Firecloud.Transport.Budgets;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sessions;
 

@@ -2,10 +2,10 @@
 // reads datagrams, dispatches them to their links, runs the inline actors that received messages, and sends the resulting output.
 // Invalid datagrams are counted and dropped.
 using System.Net;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

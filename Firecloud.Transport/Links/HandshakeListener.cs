@@ -2,12 +2,12 @@
 // validated. A response is never larger than its request, which prevents amplification attacks. Only the receive thread uses this
 // class.
 using System.Net;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Handshakes;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

@@ -13,13 +13,13 @@
 // This check adds no round trip, because a handshake follows a Reset anyway. Unlike the stateless reset tokens of RFC 9000,
 // section 10.3, the check needs no key that survives a restart.
 using Akka.Actor;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Handshakes;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Settings;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

@@ -1,12 +1,12 @@
 // A link has at most one session at a time. The lock of the owning link protects this class.
 using Akka.Event;
 using Akka.Remote.Transport;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Sessions;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

@@ -1,9 +1,9 @@
 // This class is thread-safe because both lookup tables are concurrent dictionaries.
 using System.Collections.Concurrent;
 using System.Net;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

@@ -7,14 +7,14 @@ using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Dispatching;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

@@ -1,10 +1,10 @@
 // This class is thread-safe.
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

@@ -10,14 +10,14 @@ using System.Net;
 using Akka.Actor;
 using Akka.Event;
 using Akka.Remote.Transport;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

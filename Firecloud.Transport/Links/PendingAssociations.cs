@@ -1,7 +1,7 @@
 // The lock of the owning link protects this class.
 using Akka.Actor;
 using Akka.Remote.Transport;
-using Firecloud.Transport.Dispatching;
+using Firecloud.Common.Dispatching;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Settings;

@@ -2,12 +2,12 @@
 //
 // Only the receive thread and the timer thread take the router lock. Senders read the routing table without a lock.
 using System.Net;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Routing;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

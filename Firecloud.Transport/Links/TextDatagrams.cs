@@ -1,12 +1,12 @@
 // Text datagrams start with "GET [" or "PUT [". They use the transport's port but have no session and are not encrypted.
 using System.Net;
 using Akka.Event;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

@@ -8,19 +8,20 @@ using System.Net;
 using Akka.Actor;
 using Akka.Event;
 using Akka.Remote.Transport;
+using Firecloud.Common.Addresses;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Handshakes;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Routing;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 

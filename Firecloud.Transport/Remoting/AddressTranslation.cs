@@ -5,6 +5,7 @@
 // The field numbers are those of AkkaProtocolMessage in Akka's WireFormats.proto. This class is immutable.
 using System.Text;
 using Akka.Actor;
+using Firecloud.Common.Primitives;
 using Google.Protobuf;
 
 namespace Firecloud.Transport.Remoting;
@@ -60,13 +61,12 @@ internal sealed class AddressTranslation(Address local, Address external)
             var start = offset - CodedOutputStream.ComputeLengthSize(reader.Bytes.Length);
             if (message[start - 1] >= 0x80 || Replace(reader.Bytes, fields[1..], replace) is not { } value)
                 return null;
-            return [.. message[..start], .. EncodeVarint(value.Length), .. value, .. message[(offset + reader.Bytes.Length)..]];
+            var length = new byte[Leb128.GetSize((ulong)value.Length)];
+            Leb128.Write(length, (ulong)value.Length);
+            return [.. message[..start], .. length, .. value, .. message[(offset + reader.Bytes.Length)..]];
         }
         return null;
     }
-
-    private static byte[] EncodeVarint(int value) =>
-        value < 0x80 ? [(byte)value] : [(byte)(value | 0x80), .. EncodeVarint(value >> 7)];
 
     // Encodes an AddressData message, whose fields are the system, the host, the port and the protocol.
     private byte[] ToOrigin(ReadOnlySpan<byte> origin)

@@ -2,8 +2,8 @@
 // CloseLater may be called from any thread, whichever locks that thread holds.
 using System.Collections.Concurrent;
 using Akka.Remote.Transport;
+using Firecloud.Common.Dispatching;
 using Firecloud.Transport.Budgets;
-using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Remoting;

@@ -2,6 +2,7 @@
 // RemoteEnvelope in WireFormats.proto), so that either endpoint can use Akka.Remote instead of the fast path.
 using System.Buffers;
 using System.Buffers.Binary;
+using Firecloud.Common.Primitives;
 using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Transport.Remoting;
@@ -72,7 +73,7 @@ internal readonly ref struct FrameEnvelope
     /// </summary>
     public static ArraySegment<byte> Write(ReadOnlySpan<byte> to, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
     {
-        var serializer = SizeOfVarint(TransportConstants.FrameSerializerId);
+        var serializer = Leb128.GetSize(TransportConstants.FrameSerializerId);
         var content = SizeOfField(frame.Length) + 1 + serializer;
         var recipient = SizeOfField(to.Length);
         var sender = from.IsEmpty ? 0 : SizeOfField(from.Length);
@@ -116,7 +117,7 @@ internal readonly ref struct FrameEnvelope
             return false;
         if (!TryReadField(ref envelope, MessageTag, out var content) || !TryReadField(ref content, ContentTag, out var frame))
             return false;
-        if (!TryReadVarint(ref content, out var tag) || tag != SerializerTag || !TryReadVarint(ref content, out var serializer))
+        if (!Leb128.TryRead(ref content, out var tag) || tag != SerializerTag || !Leb128.TryRead(ref content, out var serializer))
             return false;
         if (serializer != TransportConstants.FrameSerializerId || !content.IsEmpty)
             return false;
@@ -149,24 +150,12 @@ internal readonly ref struct FrameEnvelope
 
     private static ReadOnlySpan<byte> GetField(ReadOnlySpan<byte> message, byte tag) => ProtoReader.Find(message, tag >> 3).Bytes;
 
-    private static int SizeOfVarint(int number)
-    {
-        var size = 1;
-        for (; number >= 0x80; number >>= 7)
-            size++;
-        return size;
-    }
-
-    private static int SizeOfField(int length) => 1 + SizeOfVarint(length) + length;
+    private static int SizeOfField(int length) => 1 + Leb128.GetSize((ulong)length) + length;
 
     private static void WriteTagAndVarint(ref Span<byte> rest, byte tag, int number)
     {
         rest[0] = tag;
-        var offset = 1;
-        for (; number >= 0x80; number >>= 7)
-            rest[offset++] = (byte)(number | 0x80);
-        rest[offset++] = (byte)number;
-        rest = rest[offset..];
+        rest = rest[(1 + Leb128.Write(rest[1..], (ulong)number))..];
     }
 
     private static void WriteField(ref Span<byte> rest, byte tag, ReadOnlySpan<byte> bytes)
@@ -183,24 +172,10 @@ internal readonly ref struct FrameEnvelope
         if (rest.IsEmpty || rest[0] != tag)
             return false;
         var afterTag = rest[1..];
-        if (!TryReadVarint(ref afterTag, out var length) || length > afterTag.Length)
+        if (!Leb128.TryRead(ref afterTag, out var length) || length > (ulong)afterTag.Length)
             return false;
-        bytes = afterTag[..length];
-        rest = afterTag[length..];
+        bytes = afterTag[..(int)length];
+        rest = afterTag[bytes.Length..];
         return true;
-    }
-
-    private static bool TryReadVarint(scoped ref ReadOnlySpan<byte> rest, out int value)
-    {
-        value = 0;
-        for (var i = 0; i < 4 && i < rest.Length; i++)
-        {
-            value |= (rest[i] & 0x7F) << (7 * i);
-            if (rest[i] >= 0x80)
-                continue;
-            rest = rest[(i + 1)..];
-            return true;
-        }
-        return false;
     }
 }

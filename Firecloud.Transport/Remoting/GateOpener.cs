@@ -5,7 +5,7 @@
 // UID. This actor therefore quarantines a UID that no process has.
 using Akka.Actor;
 using Akka.Remote;
-using Firecloud.Transport.Timing;
+using Firecloud.Common.Timing;
 
 namespace Firecloud.Transport.Remoting;
 

@@ -1,6 +1,7 @@
 // Reads the fields of one protobuf message without copying (see "Encoding" on protobuf.dev). Varint, 64-bit and length-delimited
 // fields are supported.
 using System.Buffers.Binary;
+using Firecloud.Common.Primitives;
 
 namespace Firecloud.Transport.Remoting;
 
@@ -31,7 +32,7 @@ internal ref struct ProtoReader(ReadOnlySpan<byte> message)
     {
         if (_rest.IsEmpty || _failed)
             return false;
-        _failed = !TryReadVarint(out var key) || key >> 3 is < 1 or > 31 || (seen >> (int)(key >> 3) & 1) != 0;
+        _failed = !Leb128.TryRead(ref _rest, out var key) || key >> 3 is < 1 or > 31 || (seen >> (int)(key >> 3) & 1) != 0;
         if (_failed)
             return false;
         Field = (int)(key >> 3);
@@ -42,14 +43,14 @@ internal ref struct ProtoReader(ReadOnlySpan<byte> message)
         switch (key & 7)
         {
             case 0:
-                _failed = !TryReadVarint(out var value);
+                _failed = !Leb128.TryRead(ref _rest, out var value);
                 Number = value;
                 break;
             case 1 when _rest.Length >= 8:
                 Number = BinaryPrimitives.ReadUInt64LittleEndian(_rest);
                 _rest = _rest[8..];
                 break;
-            case 2 when TryReadVarint(out var length) && length <= (ulong)_rest.Length:
+            case 2 when Leb128.TryRead(ref _rest, out var length) && length <= (ulong)_rest.Length:
                 IsBytes = true;
                 Bytes = _rest[..(int)length];
                 _rest = _rest[(int)length..];
@@ -72,19 +73,5 @@ internal ref struct ProtoReader(ReadOnlySpan<byte> message)
                 return reader;
         }
         return default;
-    }
-
-    private bool TryReadVarint(out ulong value)
-    {
-        value = 0;
-        for (var i = 0; i < 10 && i < _rest.Length; i++)
-        {
-            value |= (ulong)(_rest[i] & 0x7F) << (7 * i);
-            if (_rest[i] >= 0x80)
-                continue;
-            _rest = _rest[(i + 1)..];
-            return true;
-        }
-        return false;
     }
 }

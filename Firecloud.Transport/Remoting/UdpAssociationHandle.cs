@@ -3,8 +3,8 @@
 // registers a listener must be buffered.
 using Akka.Actor;
 using Akka.Remote.Transport;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Sessions;
-using Firecloud.Transport.Timing;
 using Google.Protobuf;
 
 namespace Firecloud.Transport.Remoting;

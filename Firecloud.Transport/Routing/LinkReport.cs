@@ -5,7 +5,7 @@
 // link mask (4), boot ID (8), sequence number (8) and timeout multiplier (1). The age is forwarded with each report, so that the
 // report expires on all nodes at the same time.
 using System.Buffers.Binary;
-using Firecloud.Transport.Timing;
+using Firecloud.Common.Timing;
 
 namespace Firecloud.Transport.Routing;
 

@@ -7,6 +7,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Akka.Actor;
+using Firecloud.Common.Addresses;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sockets;

@@ -2,10 +2,10 @@
 //
 // Any thread may send, because the routing table is read without a lock. Only the receive thread processes incoming datagrams.
 using System.Net;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Routing;
 

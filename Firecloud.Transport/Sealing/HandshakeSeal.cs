@@ -6,8 +6,8 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
+using Firecloud.Common.Runtime;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Sealing;
 

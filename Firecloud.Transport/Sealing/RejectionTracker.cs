@@ -2,10 +2,10 @@
 // otherwise, only the receive thread updates the counters. Any thread may read them.
 using System.Net;
 using Akka.Event;
+using Firecloud.Common.Logs;
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Logs;
 using Firecloud.Transport.Sockets;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Sealing;
 

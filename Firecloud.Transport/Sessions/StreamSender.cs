@@ -11,9 +11,10 @@
 using System.Buffers;
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
+using Firecloud.Common.Primitives;
+using Firecloud.Common.Runtime;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Sessions;
 

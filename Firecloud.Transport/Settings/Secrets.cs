@@ -4,13 +4,14 @@ using System.Security.Cryptography;
 using System.Text.RegularExpressions;
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
+using Firecloud.Common.Settings;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Settings;
 
 /// <summary>Generates secrets, and reads and validates the secrets in the configuration.</summary>
-internal static partial class Secrets
+internal static class Secrets
 {
     /// <summary>
     /// The advice in the error message for a weak secret in a node's configuration. The advice does not apply to clients, which
@@ -23,9 +24,6 @@ internal static partial class Secrets
 
     private const string FilePrefix = "file:";
     private const int MaxNameLength = 64;
-
-    /// <summary>The minimum number of random bytes that a secret must encode.</summary>
-    public const int MinBytes = 32;
 
     /// <summary>Gets the default settings from secrets.conf.</summary>
     public static Config Defaults { get; } = ConfigurationFactory.FromResource<UdpSettings>("Firecloud.Transport.secrets.conf");
@@ -40,7 +38,7 @@ internal static partial class Secrets
     public static bool AcceptsDerived(Config config) => CreateReader(config).ReadBoolean("derived-client-secret");
 
     /// <summary>Generates a new secret of 32 random bytes, encoded as 43 base64url characters.</summary>
-    public static string Generate() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(MinBytes));
+    public static string Generate() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(SecretText.MinBytes));
 
     /// <summary>Derives a client secret from a member secret. The derivation is one-way.</summary>
     /// <param name="memberSecret">
@@ -49,26 +47,6 @@ internal static partial class Secrets
     /// <exception cref="ConfigurationException">The file cannot be read, or the secret is too weak.</exception>
     public static string DeriveClientSecret(string memberSecret) =>
         KeyRing.DeriveClientSecret(ResolveEntry("the secret", memberSecret).First());
-
-    /// <summary>
-    /// Checks that a secret encodes at least 32 bytes in hexadecimal, base64 or base64url. Weak secrets are rejected because an
-    /// attacker who captures one datagram can run an offline brute-force attack.
-    /// </summary>
-    /// <param name="secret">The secret to check.</param>
-    /// <returns>The reason why the secret is weak, for use in an error message, or null if the secret is acceptable.</returns>
-    public static string? FindWeakness(string secret)
-    {
-        ArgumentNullException.ThrowIfNull(secret);
-        Span<byte> bytes = stackalloc byte[2 * MinBytes];
-        var count = Decode(secret, ref bytes);
-        if (count < MinBytes)
-            return $"does not encode {MinBytes} random bytes";
-        var seen = new HashSet<byte>();
-        foreach (var b in bytes[..MinBytes])
-            seen.Add(b);
-        // 32 random bytes contain about 30 distinct values. Fewer than 12 distinct values are extremely unlikely.
-        return seen.Count < 12 ? "is too repetitive to be random" : null;
-    }
 
     /// <summary>Reads the secrets of an actor system, and returns null if there are none.</summary>
     /// <param name="config">The configuration of the actor system.</param>
@@ -107,40 +85,6 @@ internal static partial class Secrets
             .Select(entry => (entry.IsObject() ? entry.GetObject().GetKey("secret") : entry)?.GetString()?.Trim('"', ' ') ?? "")
             .Where(source => source.StartsWith(FilePrefix, StringComparison.Ordinal))
             .Select(source => source[FilePrefix.Length..]);
-
-    /// <summary>
-    /// Masks any text that looks like a secret or a hash. After a HOCON syntax error, a secret can end up in any setting's name
-    /// or value, and from there in an error message.
-    /// </summary>
-    internal static string Redact(string text) => SecretPattern().Replace(text, "***");
-
-    [GeneratedRegex(@"pbkdf2\S*|(?=[a-z+/_-]*[A-Z0-9])[\w+/-]{22,}")]
-    private static partial Regex SecretPattern();
-
-    // Decodes a secret, copies its first bytes to the buffer and returns the total decoded length. Returns 0 if the encoding is
-    // invalid.
-    private static int Decode(string secret, ref Span<byte> bytes)
-    {
-        if (secret.Length > 4_096)
-            return 0;
-        byte[] decoded;
-        if (secret.All(char.IsAsciiHexDigit))
-        {
-            // Try hexadecimal first, because hexadecimal text is also valid base64 and would then appear to contain more bytes.
-            if (secret.Length % 2 != 0)
-                return 0;
-            decoded = Convert.FromHexString(secret);
-        }
-        else
-        {
-            var text = secret.TrimEnd('=').Replace('+', '-').Replace('/', '_');
-            if (text.Any(char.IsWhiteSpace) || !Base64Url.IsValid(text))
-                return 0;
-            decoded = Base64Url.DecodeFromChars(text);
-        }
-        decoded.AsSpan(0, Math.Min(decoded.Length, bytes.Length)).CopyTo(bytes);
-        return decoded.Length;
-    }
 
     private static ConfigReader CreateReader(Config config)
     {
@@ -182,7 +126,7 @@ internal static partial class Secrets
             if (key is "name" or "secret")
                 continue;
             throw new ConfigurationException(
-                $"{settingPath}.{Redact(key)} is not a known setting. A client entry supports only name and secret."
+                $"{settingPath}.{SecretText.Redact(key)} is not a known setting. A client entry supports only name and secret."
             );
         }
         var name = ReadString("name");
@@ -246,7 +190,7 @@ internal static partial class Secrets
 
     private static string Validate(string name, string secret)
     {
-        if (FindWeakness(secret) is not { } weakness)
+        if (SecretText.FindWeakness(secret) is not { } weakness)
             return secret;
         if (secret.AsSpan().ContainsAny('\0', '\uFFFD'))
             throw new ConfigurationException($"{name} is not valid UTF-8. Save the file as UTF-8.");

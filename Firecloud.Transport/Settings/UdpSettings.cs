@@ -2,13 +2,15 @@
 using System.Net;
 using Akka.Actor;
 using Akka.Configuration;
+using Firecloud.Common.Addresses;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Settings;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Routing;
-using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Sockets;

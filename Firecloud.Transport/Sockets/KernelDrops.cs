@@ -4,7 +4,7 @@
 using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
-using Firecloud.Transport.Runtime;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Transport.Sockets;
 

@@ -5,7 +5,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
-using Firecloud.Transport.Runtime;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Transport.Sockets;
 
@@ -35,7 +35,7 @@ internal static class LinuxSockets
         try
         {
             // A call with zero datagrams succeeds without side effects if the system call is available.
-            return SendMany(socket, 0, 0, DontWait) == 0 && ReceiveMany(socket, 0, 0, DontWait, 0) == 0;
+            return Libc.sendmmsg(socket, 0, 0, DontWait) == 0 && Libc.recvmmsg(socket, 0, 0, DontWait, 0) == 0;
         }
         catch (Exception e) when (e is DllNotFoundException or EntryPointNotFoundException)
         {
@@ -51,7 +51,7 @@ internal static class LinuxSockets
     /// <returns>The number of datagrams sent, or -1 if the first datagram failed.</returns>
     /// <exception cref="ObjectDisposedException">The socket is closed.</exception>
     public static int Send(SafeSocketHandle socket, DatagramTable table, int first, int count) =>
-        SendMany(socket, table.GetPointer(first), (uint)count, DontWait);
+        Libc.sendmmsg(socket, table.GetPointer(first), (uint)count, DontWait);
 
     /// <summary>Sends one datagram, and fails instead of blocking if the send buffer is full.</summary>
     /// <returns>1, or -1 if the datagram failed.</returns>
@@ -59,7 +59,7 @@ internal static class LinuxSockets
     public static int Send(SafeSocketHandle socket, ReadOnlySpan<byte> datagram, SocketAddress to)
     {
         ref var address = ref MemoryMarshal.GetReference(to.Buffer.Span);
-        var bytes = SendTo(socket, ref MemoryMarshal.GetReference(datagram), datagram.Length, DontWait, ref address, to.Size);
+        var bytes = Libc.sendto(socket, ref MemoryMarshal.GetReference(datagram), datagram.Length, DontWait, ref address, to.Size);
         return bytes < 0 ? -1 : 1;
     }
 
@@ -82,7 +82,7 @@ internal static class LinuxSockets
     /// <returns>The number of datagrams received, or -1 on an error.</returns>
     /// <exception cref="ObjectDisposedException">The socket is closed.</exception>
     public static int Receive(SafeSocketHandle socket, DatagramTable table, int count) =>
-        ReceiveMany(socket, table.GetPointer(0), (uint)count, WaitForOne, 0);
+        Libc.recvmmsg(socket, table.GetPointer(0), (uint)count, WaitForOne, 0);
 
     private static ulong[] CreatePinned(ulong value)
     {
@@ -91,15 +91,6 @@ internal static class LinuxSockets
         return array;
     }
 
-    // DllImport is used because LibraryImport requires unsafe code, which this project does not allow.
-    [DllImport("libc", EntryPoint = "sendmmsg", SetLastError = true)]
-    private static extern int SendMany(SafeSocketHandle socket, nint messages, uint count, int flags);
-
-    [DllImport("libc", EntryPoint = "sendto", SetLastError = true)]
-    private static extern nint SendTo(SafeSocketHandle socket, ref byte data, nint length, int flags, ref byte to, int toLength);
-
-    [DllImport("libc", EntryPoint = "recvmmsg", SetLastError = true)]
-    private static extern int ReceiveMany(SafeSocketHandle socket, nint messages, uint count, int flags, nint timeout);
 }
 
 /// <summary>

@@ -3,7 +3,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
-using Firecloud.Transport.Runtime;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Transport.Sockets;
 

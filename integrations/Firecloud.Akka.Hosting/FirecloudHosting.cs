@@ -3,6 +3,7 @@ using Akka.Configuration;
 using Akka.Hosting;
 using Firecloud.Client;
 using Firecloud.Client.Connections;
+using Firecloud.Common.Settings;
 using Firecloud.Transport.Settings;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;

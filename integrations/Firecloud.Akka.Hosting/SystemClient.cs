@@ -3,6 +3,7 @@ using Akka.Actor.Setup;
 using Akka.Configuration;
 using Akka.DependencyInjection;
 using Firecloud.Client;
+using Firecloud.Common.Settings;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Transport.Settings;
 using Microsoft.Extensions.Logging;

@@ -2,6 +2,7 @@ using Akka.Actor;
 using Akka.Configuration;
 using Akka.Hosting;
 using Firecloud.Actors.Node;
+using Firecloud.Common.Settings;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Hosting;

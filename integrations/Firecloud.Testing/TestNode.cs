@@ -3,11 +3,11 @@ using Akka.Actor;
 using Akka.Configuration;
 using Akka.Remote;
 using Firecloud.Actors.Node;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Server;
 using Firecloud.Transport;
-using Firecloud.Transport.Runtime;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Testing;
 

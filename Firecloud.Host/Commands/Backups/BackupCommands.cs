@@ -2,13 +2,13 @@ using System.CommandLine;
 using System.Globalization;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
+using Firecloud.Common.Logs;
+using Firecloud.Common.Runtime;
 using Firecloud.Host.Backup;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Logs;
-using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Host.Commands.Backups;
 

@@ -3,6 +3,7 @@ using System.CommandLine.Parsing;
 using System.Text;
 using System.Text.RegularExpressions;
 using Firecloud.Client;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Backup;
 using Firecloud.Host.Migration;
 using Firecloud.Host.Options;

@@ -1,5 +1,6 @@
 using System.ComponentModel;
 using System.Diagnostics;
+using Firecloud.Common.Runtime;
 using Firecloud.Host.Jobs;
 using Firecloud.Host.Shell;
 

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Globalization;
 using Firecloud.Client;
+using Firecloud.Common.Addresses;
 using Firecloud.Host.Options;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
+using Firecloud.Common.Addresses;
 using Firecloud.Host.Doctor;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;

@@ -1,10 +1,10 @@
 using System.CommandLine;
 using System.ComponentModel;
 using Firecloud.Client;
+using Firecloud.Common.Runtime;
 using Firecloud.Host.Jobs;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
-using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Host.Commands.Data;
 

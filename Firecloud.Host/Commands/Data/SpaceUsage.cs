@@ -1,5 +1,5 @@
+using Firecloud.Common.Logs;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Commands.Data;
 

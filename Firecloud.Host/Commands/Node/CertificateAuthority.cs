@@ -2,7 +2,7 @@ using System.Net;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
-using Firecloud.Protocol.Files;
+using Firecloud.Common.Files;
 using Firecloud.Server.Access;
 
 namespace Firecloud.Host.Commands.Node;

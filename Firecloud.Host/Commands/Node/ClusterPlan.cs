@@ -1,4 +1,5 @@
-using Firecloud.Protocol.Files;
+using Firecloud.Common.Files;
+using Firecloud.Common.Settings;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Settings;
 

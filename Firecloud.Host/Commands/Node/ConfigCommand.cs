@@ -3,6 +3,7 @@ using System.Text.RegularExpressions;
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Options;
 using Firecloud.Host.Settings;
 using Firecloud.Host.Shell;

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Akka.Configuration;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Cells;

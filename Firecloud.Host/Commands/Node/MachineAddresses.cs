@@ -1,6 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using Akka.Configuration;
+using Firecloud.Common.Addresses;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Addresses;
 

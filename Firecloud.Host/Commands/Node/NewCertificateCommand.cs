@@ -1,8 +1,8 @@
 using System.CommandLine;
 using Akka.Configuration;
+using Firecloud.Common.Files;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
-using Firecloud.Protocol.Files;
 
 namespace Firecloud.Host.Commands.Node;
 

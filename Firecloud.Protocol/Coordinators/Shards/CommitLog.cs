@@ -2,6 +2,7 @@
 // that are chosen in the log, so the replicas vote on them as on any other write. See docs/internals/commit-log.md.
 //
 // The class reacts to no response. The coordinator calls Advance after each batch of inputs, which examines the calls in flight.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;

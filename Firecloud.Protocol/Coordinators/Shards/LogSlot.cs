@@ -1,3 +1,4 @@
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 

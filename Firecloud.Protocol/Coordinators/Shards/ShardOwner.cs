@@ -3,6 +3,7 @@
 //
 // The cached keys and in-flight requests are discarded when the ballot is lost. The gateways then resolve those requests by
 // retrying them.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Messages;

@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Text;
+using Firecloud.Common.Primitives;
 
 namespace Firecloud.Protocol.Model;
 
@@ -53,24 +54,10 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public ulong ReadVarint() => _remaining is [< 0x80, ..] ? ReadByte() : ReadMultiByteVarint();
 
-    private ulong ReadMultiByteVarint()
-    {
-        const int lastByteIndex = 9; // The tenth byte of a varint holds only one bit of a 64-bit number.
-        var remaining = _remaining;
-        var value = 0UL;
-        for (var i = 0; i < remaining.Length; i++)
-        {
-            var next = remaining[i];
-            if (i == lastByteIndex && next > 1)
-                throw new MalformedBytesException("A varint is longer than 64 bits.");
-            value |= (ulong)(next & 0x7f) << 7 * i;
-            if (next >= 0x80)
-                continue;
-            _remaining = remaining[(i + 1)..];
-            return value;
-        }
-        throw UnexpectedEnd();
-    }
+    private ulong ReadMultiByteVarint() =>
+        Leb128.TryRead(ref _remaining, out var value) ? value
+        : _remaining.Length < Leb128.MaxBytes ? throw UnexpectedEnd()
+        : throw new MalformedBytesException("A varint is longer than 64 bits.");
 
     public long ReadSigned()
     {

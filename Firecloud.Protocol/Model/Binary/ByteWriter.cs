@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Text;
+using Firecloud.Common.Primitives;
 
 namespace Firecloud.Protocol.Model;
 
@@ -57,15 +58,7 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
         Length++;
     }
 
-    public void WriteVarint(ulong value)
-    {
-        var span = GetSpan(10);
-        var i = 0;
-        for (; value >= 0x80; value >>= 7)
-            span[i++] = (byte)(value | 0x80);
-        span[i++] = (byte)value;
-        Length += i;
-    }
+    public void WriteVarint(ulong value) => Length += Leb128.Write(GetSpan(Leb128.MaxBytes), value);
 
     public void WriteSigned(long value) => WriteVarint((ulong)(value << 1) ^ (ulong)(value >> 63));
 

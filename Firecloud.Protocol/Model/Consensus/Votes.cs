@@ -1,3 +1,5 @@
+using Firecloud.Common.Primitives;
+
 namespace Firecloud.Protocol.Model;
 
 /// <summary>The number of votes of each member. A quorum is any set of members with more than half of all votes.</summary>

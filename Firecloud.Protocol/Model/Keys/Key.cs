@@ -1,4 +1,5 @@
 using System.Text;
+using Firecloud.Common.Primitives;
 
 namespace Firecloud.Protocol.Model;
 

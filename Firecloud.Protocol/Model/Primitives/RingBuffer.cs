@@ -1,3 +1,5 @@
+using Firecloud.Common.Primitives;
+
 namespace Firecloud.Protocol.Model;
 
 /// <summary>

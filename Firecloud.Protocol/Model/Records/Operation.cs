@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using Firecloud.Common.Primitives;
 
 namespace Firecloud.Protocol.Model;
 

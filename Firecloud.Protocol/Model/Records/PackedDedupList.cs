@@ -4,6 +4,8 @@
 // The encoding is part of both docs/internals/wire-format.md and docs/internals/storage-format.md, so any change requires a new
 // version of both formats.
 
+using Firecloud.Common.Primitives;
+
 namespace Firecloud.Protocol.Model;
 
 /// <summary>

@@ -3,6 +3,7 @@
 //
 // To support a new command, extend Update instead of adding an OperationKind.
 using System.IO.Hashing;
+using Firecloud.Common.Primitives;
 
 namespace Firecloud.Protocol.Model;
 

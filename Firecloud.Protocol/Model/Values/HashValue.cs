@@ -5,6 +5,7 @@
 // ascending byte order, so equal hashes have equal bytes and a change needs only one pass.
 using System.Buffers;
 using System.Buffers.Binary;
+using Firecloud.Common.Primitives;
 
 namespace Firecloud.Protocol.Model;
 

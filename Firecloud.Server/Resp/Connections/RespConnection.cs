@@ -9,6 +9,8 @@ using System.Net;
 using System.Net.Sockets;
 using System.Runtime.CompilerServices;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Timing;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Commands;
@@ -16,8 +18,6 @@ using Firecloud.Server.Resp.Commands.Clients;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Transport.Dispatching;
-using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 

@@ -1,9 +1,9 @@
 using Akka.Event;
 using Firecloud.Actors.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Messages;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Switchovers;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Connections;
 

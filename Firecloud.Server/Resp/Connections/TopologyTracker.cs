@@ -1,5 +1,5 @@
+using Firecloud.Common.Timing;
 using Firecloud.Server.Resp.Execution;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Connections;
 

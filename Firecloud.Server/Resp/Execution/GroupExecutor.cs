@@ -1,12 +1,12 @@
 using System.Collections.Concurrent;
 using Firecloud.Client.Calls;
+using Firecloud.Common.Runtime;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Runtime;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Execution;
 

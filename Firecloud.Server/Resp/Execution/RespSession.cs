@@ -1,8 +1,8 @@
 using System.Globalization;
 using System.Net;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Server.Resp.Push;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Execution;
 

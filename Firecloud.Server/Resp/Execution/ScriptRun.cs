@@ -1,12 +1,12 @@
 using System.Diagnostics;
 using System.Runtime.InteropServices;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Execution;
 

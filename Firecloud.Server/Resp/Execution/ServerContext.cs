@@ -6,12 +6,12 @@ using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client.Calls;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Access;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Scripts;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Execution;
 

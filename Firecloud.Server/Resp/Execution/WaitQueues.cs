@@ -3,11 +3,11 @@
 // docs/internals/collections.md.
 using System.Text.Unicode;
 using Firecloud.Client;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Push;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Execution;
 

@@ -3,12 +3,12 @@ using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Client.Watches;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Watch;
 using Firecloud.Server.Access;
 using Firecloud.Server.Limits;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Push;
 

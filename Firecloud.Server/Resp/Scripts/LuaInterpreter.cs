@@ -5,6 +5,7 @@ using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Text;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
 using KeraLua;

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Server.Resp.Scripts;
 
@@ -26,7 +27,7 @@ internal static unsafe class VirtualMemory
         var paddedBytes = bytes + alignmentBytes;
         var start = OperatingSystem.IsWindows()
             ? VirtualAlloc(0, paddedBytes, MemoryReserve, PageReadWrite)
-            : mmap(0, paddedBytes, ProtectionReadWrite, MapPrivate | MapAnonymous, descriptor: -1, offset: 0);
+            : Libc.mmap(0, paddedBytes, ProtectionReadWrite, MapPrivate | MapAnonymous, descriptor: -1, offset: 0);
         var aligned = (start + alignmentBytes) & -alignmentBytes;
         var hasFailed = OperatingSystem.IsWindows()
             ? start == 0 || VirtualAlloc(aligned, bytes, MemoryCommit, PageReadWrite) == 0
@@ -46,7 +47,7 @@ internal static unsafe class VirtualMemory
     {
         if (!OperatingSystem.IsWindows())
         {
-            _ = munmap(address, bytes);
+            _ = Libc.munmap(address, bytes);
             return;
         }
         // Windows releases only a whole reservation. Its start is the second field of MEMORY_BASIC_INFORMATION.
@@ -55,12 +56,6 @@ internal static unsafe class VirtualMemory
         _ = VirtualQuery(address, information, InformationWords * sizeof(nint));
         _ = VirtualFree(information[1], 0, MemoryRelease);
     }
-
-    [DllImport("libc")]
-    private static extern nint mmap(nint address, nint bytes, int protection, int flags, int descriptor, nint offset);
-
-    [DllImport("libc")]
-    private static extern int munmap(nint address, nint bytes);
 
     [DllImport("kernel32")]
     private static extern nint VirtualAlloc(nint address, nint bytes, uint type, uint protection);

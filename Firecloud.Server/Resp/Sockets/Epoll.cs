@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Firecloud.Transport.Runtime;
+using Firecloud.Common.Runtime;
 using Microsoft.Win32.SafeHandles;
 
 namespace Firecloud.Server.Resp.Sockets;
@@ -19,8 +19,8 @@ internal sealed class Epoll : IDisposable
     // An epoll_event consists of 32 bits of flags and 64 bits of user data. The data is aligned except on x64.
     private static readonly int IntsPerEvent = RuntimeInformation.ProcessArchitecture == Architecture.X64 ? 3 : 4;
 
-    private readonly SafeFileHandle _epoll = ToHandle(Create(CloseOnExec));
-    private readonly SafeFileHandle _interrupt = ToHandle(CreateEvent(0, CloseOnExec));
+    private readonly SafeFileHandle _epoll = ToHandle(Libc.epoll_create1(CloseOnExec));
+    private readonly SafeFileHandle _interrupt = ToHandle(Libc.eventfd(0, CloseOnExec));
     private readonly int[] _events = new int[MaxEvents * IntsPerEvent];
     private readonly int[] _readableIds = new int[MaxEvents];
 
@@ -38,21 +38,21 @@ internal sealed class Epoll : IDisposable
     {
         Span<int> request = [Readable, 0, 0, 0];
         request[IntsPerEvent - 2] = id;
-        Check(Control(_epoll, AddOperation, socket, ref request[0]));
+        Check(Libc.epoll_ctl(_epoll, AddOperation, socket, ref request[0]));
     }
 
     /// <summary>Stops reporting a socket. Does nothing if the socket has not been added.</summary>
     public void Remove(SafeHandle socket)
     {
         Span<int> request = [0, 0, 0, 0];
-        _ = Control(_epoll, DeleteOperation, socket, ref request[0]);
+        _ = Libc.epoll_ctl(_epoll, DeleteOperation, socket, ref request[0]);
     }
 
     /// <summary>Returns the IDs of the readable sockets, which are valid until the next call. The result may be empty.</summary>
     /// <param name="mayBlock">True to wait until a socket is readable or <see cref="Interrupt"/> is called.</param>
     public ReadOnlySpan<int> Wait(bool mayBlock)
     {
-        var eventCount = WaitForEvents(_epoll, ref _events[0], MaxEvents, mayBlock ? -1 : 0);
+        var eventCount = Libc.epoll_wait(_epoll, ref _events[0], MaxEvents, mayBlock ? -1 : 0);
         if (eventCount < 0 && Marshal.GetLastPInvokeError() != Interrupted)
             Check(eventCount);
         var count = 0;
@@ -60,7 +60,7 @@ internal sealed class Epoll : IDisposable
         {
             var id = _events[(i * IntsPerEvent) - 2];
             if (id == InterruptId)
-                _ = ReadEvent(_interrupt, out _);
+                _ = Libc.eventfd_read(_interrupt, out _);
             else
                 _readableIds[count++] = id;
         }
@@ -68,7 +68,7 @@ internal sealed class Epoll : IDisposable
     }
 
     /// <summary>Ends the current call to <see cref="Wait"/>, or the next one if none is in progress.</summary>
-    public void Interrupt() => _ = WriteEvent(_interrupt, 1);
+    public void Interrupt() => _ = Libc.eventfd_write(_interrupt, 1);
 
     /// <inheritdoc/>
     public void Dispose()
@@ -81,22 +81,4 @@ internal sealed class Epoll : IDisposable
 
     private static int Check(int result) =>
         result >= 0 ? result : throw new IOException($"A call to epoll failed: {Marshal.GetLastPInvokeErrorMessage()}.");
-
-    [DllImport("libc", EntryPoint = "epoll_create1", SetLastError = true)]
-    private static extern int Create(int flags);
-
-    [DllImport("libc", EntryPoint = "epoll_ctl", SetLastError = true)]
-    private static extern int Control(SafeHandle epoll, int operation, SafeHandle socket, ref int request);
-
-    [DllImport("libc", EntryPoint = "epoll_wait", SetLastError = true)]
-    private static extern int WaitForEvents(SafeHandle epoll, ref int events, int maxEvents, int timeoutMs);
-
-    [DllImport("libc", EntryPoint = "eventfd", SetLastError = true)]
-    private static extern int CreateEvent(uint count, int flags);
-
-    [DllImport("libc", EntryPoint = "eventfd_read")]
-    private static extern int ReadEvent(SafeHandle descriptor, out ulong count);
-
-    [DllImport("libc", EntryPoint = "eventfd_write")]
-    private static extern int WriteEvent(SafeHandle descriptor, ulong count);
 }

@@ -7,7 +7,7 @@
 using System.Collections.Concurrent;
 using System.IO.Pipelines;
 using System.Net.Sockets;
-using Firecloud.Transport.Dispatching;
+using Firecloud.Common.Dispatching;
 
 namespace Firecloud.Server.Resp.Sockets;
 

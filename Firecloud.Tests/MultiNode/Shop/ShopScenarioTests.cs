@@ -6,6 +6,7 @@ using Akka.Hosting;
 using Akka.Persistence.Query;
 using Akka.Streams;
 using Akka.Streams.Dsl;
+using Firecloud.Common.Settings;
 using Firecloud.Host.Backup;
 using Firecloud.Hosting;
 using Firecloud.TestSupport.Clusters;

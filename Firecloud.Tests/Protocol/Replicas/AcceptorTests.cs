@@ -1,5 +1,6 @@
 // Tests how a replica handles Read, Prepare, Accept and Confirm requests. The tests also cover purged tombstones and records that
 // were copied by recovery or repair. See docs/internals/protocol.md.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;

@@ -1,6 +1,7 @@
 // Tests actor systems with secrets on real sockets, covering authentication, secret rotation, bind address restrictions and the
 // validation of secrets.
 using Akka.Configuration;
+using Firecloud.Common.Settings;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport;

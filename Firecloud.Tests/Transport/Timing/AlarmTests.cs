@@ -1,4 +1,4 @@
-using Firecloud.Transport.Timing;
+using Firecloud.Common.Timing;
 using Xunit;
 
 namespace Firecloud.Tests.Transport.Timing;

@@ -1,5 +1,5 @@
-using Firecloud.Transport.Dispatching;
-using Firecloud.Transport.Timing;
+using Firecloud.Common.Dispatching;
+using Firecloud.Common.Timing;
 using Microsoft.Extensions.Time.Testing;
 using Xunit;
 

@@ -2,7 +2,7 @@
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Event;
-using Firecloud.Transport.Timing;
+using Firecloud.Common.Timing;
 using Xunit;
 
 namespace Firecloud.Tests.Transport.Timing;

@@ -1,3 +1,4 @@
+using Firecloud.Common.Primitives;
 using Firecloud.Lab.Report;
 using ScottPlot;
 using static System.FormattableString;

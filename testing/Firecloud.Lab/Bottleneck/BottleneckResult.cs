@@ -1,3 +1,4 @@
+using Firecloud.Common.Primitives;
 using Firecloud.Lab.Stores;
 using static System.FormattableString;
 

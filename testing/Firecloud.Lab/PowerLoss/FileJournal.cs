@@ -1,7 +1,7 @@
 using System.IO.Enumeration;
 using System.Runtime.InteropServices;
 using System.Text;
-using Firecloud.Protocol.Files;
+using Firecloud.Common.Files;
 
 namespace Firecloud.Lab.PowerLoss;
 

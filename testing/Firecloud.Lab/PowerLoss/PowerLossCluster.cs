@@ -2,8 +2,8 @@
 // the crash, and the files and the acknowledged writes are rolled back to it. A crash can therefore hit even a very short time
 // window, and one process can simulate any number of crashes.
 using Firecloud.Client;
+using Firecloud.Common.Files;
 using Firecloud.Host.Backup;
-using Firecloud.Protocol.Files;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Clusters;
 using Xunit;

@@ -2,6 +2,7 @@
 // operation may fail only if it needs that cell, and its error must name the cell.
 //
 // Each cell has two keys. Atomic operations across cells use only the first one, which they can leave locked during the outage.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Simulator.Options;

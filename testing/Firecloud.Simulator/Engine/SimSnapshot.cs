@@ -1,4 +1,5 @@
 using System.Text;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;

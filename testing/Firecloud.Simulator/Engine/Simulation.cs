@@ -8,6 +8,7 @@
 //
 // All randomness comes from SimRandom and all time comes from the event queue, so a seed always produces the same run. Compare
 // TraceHash to verify that two runs were identical.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Coordinators;
 using Firecloud.Protocol.Messages;

@@ -3,6 +3,7 @@
 // Values are numbers that lie far apart, so that every value can be incremented and an incremented value still identifies the
 // original write.
 using System.Text;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Simulator.Options;

@@ -1,5 +1,7 @@
 using System.Reflection;
 using System.Runtime.Loader;
+using System.Security;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Safety;
 using Firecloud.TestSupport.Processes;
 
@@ -83,6 +85,13 @@ internal static class PatchedProtocol
         string[] buildFiles = ["global.json", "Directory.Build.props", "Directory.Build.targets", "Directory.Packages.props"];
         foreach (var path in buildFiles.Append($"{Project}/{Project}.csproj"))
             files[path] = File.ReadAllText(Path.Combine(Command.Root, path));
+        // Only the protocol is compiled again.
+        files[$"{Project}/{Project}.csproj"] = files[$"{Project}/{Project}.csproj"]
+            .Replace(
+                """<ProjectReference Include="../Firecloud.Common/Firecloud.Common.csproj" />""",
+                $"""<Reference Include="{SecurityElement.Escape(typeof(Invariant).Assembly.Location)}" />""",
+                StringComparison.Ordinal
+            );
         return files;
     }
 

@@ -4,6 +4,8 @@ using System.Text;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
+using Firecloud.Common.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -12,7 +14,6 @@ using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Settings;
-using Firecloud.Transport.Timing;
 using Xunit;
 
 namespace Firecloud.TestSupport.Clusters;

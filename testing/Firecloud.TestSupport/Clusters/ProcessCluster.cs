@@ -3,6 +3,7 @@
 using System.Collections.Concurrent;
 using System.Globalization;
 using Firecloud.Client;
+using Firecloud.Common.Settings;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Settings;

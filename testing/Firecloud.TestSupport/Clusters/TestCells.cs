@@ -1,3 +1,4 @@
+using Firecloud.Common.Settings;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -3,6 +3,7 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Spare;
+using Firecloud.Common.Settings;
 using Firecloud.Server;
 using Firecloud.Server.Web;
 using Firecloud.Transport.Settings;

@@ -2,6 +2,7 @@ using System.Net;
 using System.Net.Security;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using Firecloud.Common.Settings;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Settings;

@@ -1,8 +1,8 @@
 using System.Diagnostics;
+using Firecloud.Common.Timing;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Transport.Timing;
 using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands.Clients;

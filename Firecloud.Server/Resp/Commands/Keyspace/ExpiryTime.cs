@@ -1,7 +1,7 @@
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Commands.Keyspace;
 

@@ -4,11 +4,11 @@ using System.Text;
 using Akka.Actor;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Server.Ranges;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Commands.Node;
 
