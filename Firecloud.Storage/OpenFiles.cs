@@ -1,4 +1,5 @@
 using System.Globalization;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Storage;
 
@@ -15,7 +16,7 @@ internal static class OpenFiles
     private const int MemoryBytesPerFile = 256 << 10;
 
     /// <summary>Gets the maximum number of table and blob files that a store keeps open.</summary>
-    public static int StoreLimit { get; } = GetStoreLimit(GetLimit(), GC.GetGCMemoryInfo().TotalAvailableMemoryBytes);
+    public static int StoreLimit { get; } = GetStoreLimit(GetLimit(), MemoryPlan.AvailableBytes);
 
     /// <summary>Returns the store's share of the process's open file limit, which is a quarter if memory allows.</summary>
     public static int GetStoreLimit(long processLimit, long memoryBytes)

@@ -6,17 +6,18 @@ using Firecloud.Transport.Remoting;
 namespace Firecloud.Actors.Access;
 
 /// <summary>
-/// Limits the frames that each client secret has in the mailbox of each actor, because a mailbox is unbounded. The actor must
-/// call <see cref="Frame.Release"/> when it has processed a frame. This class is not thread-safe.
+/// Limits the frames of clients that wait to be decoded, because a mailbox is unbounded. Each client secret has a backlog at each
+/// actor, which must call <see cref="Frame.Release"/> when it has processed a frame. This class is not thread-safe.
 /// </summary>
 /// <param name="limits">The size limits of the node.</param>
-internal sealed class ClientBacklogs(SizeLimits limits)
+/// <param name="maxBytes">The limit for all backlogs. Above it, only a backlog below its equal share may grow.</param>
+internal sealed class ClientBacklogs(SizeLimits limits, long maxBytes)
 {
     /// <summary>The limit at every actor but the coordinator, in bytes. It allows for a request of every watcher.</summary>
-    private const long MaxBytes = 8 << 20;
+    private const long MaxServiceBytes = 8 << 20;
 
     // The requests that follow the largest commit must not be dropped.
-    private readonly long _maxCoordinatorBytes = MaxBytes + ClientFrames.GetMaxBytes(limits, AccessLevel.Write);
+    private readonly long _maxTotalBytes = maxBytes + ClientFrames.GetMaxBytes(limits, AccessLevel.Write);
     private readonly Dictionary<(string Client, ClientService Service), StrongBox<long>> _backlogs = [];
 
     /// <summary>Adds a frame to the client's backlog at an actor.</summary>
@@ -28,9 +29,14 @@ internal sealed class ClientBacklogs(SizeLimits limits)
             backlog = new StrongBox<long>();
             _backlogs.Add((client, service), backlog);
         }
-        if (Interlocked.Read(ref backlog.Value) >= (service == ClientService.Coordinator ? _maxCoordinatorBytes : MaxBytes))
+        var bytes = GetBytes(backlog);
+        if (service != ClientService.Coordinator && bytes >= MaxServiceBytes)
+            return false;
+        if (bytes >= maxBytes / _backlogs.Count && _backlogs.Values.Sum(GetBytes) >= _maxTotalBytes)
             return false;
         frame.AddToBacklog(backlog, ClientFrames.GetCost(frame.Bytes.Span));
         return true;
     }
+
+    private static long GetBytes(StrongBox<long> backlog) => Interlocked.Read(ref backlog.Value);
 }

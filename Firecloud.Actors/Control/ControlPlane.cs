@@ -8,6 +8,7 @@ using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Control;
 

@@ -71,10 +71,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private static readonly TimeSpan RecheckDelay = TimeSpan.FromMilliseconds(5);
 
     private readonly Firecloud.Protocol.Coordinators.Coordinator _coordinator;
-    private readonly UndecodedFrameQueue _clientQueue = new(
-        maxBytesPerFlush: 64 << 10,
-        maxQueuedBytes: AvailableMemory.GetFraction(32 << 20, divisor: 24)
-    );
+    private readonly UndecodedFrameQueue _clientQueue = new(maxBytesPerFlush: 64 << 10);
     private readonly StartupRequestBuffer _startupRequests;
     private readonly OverloadDetector _overload = new();
     private readonly CacheExchange _caches = new();
@@ -106,7 +103,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new ReplyQueue(_fastPath.HasCapacity, SendReplyBatch)
         {
             IsMember = address => _node.IsMemberAddress(address) || _node.IsCellAddress(address),
-            MaxClientBytes = AvailableMemory.GetFraction(256 << 20, divisor: 8),
+            MaxClientBytes = node.Settings.Memory.ReplyBytes,
         };
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
@@ -448,8 +445,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _clientQueue.OnFlush();
         if (_clientQueue.IsEmpty)
             return;
-        while (_clientQueue.TryDequeue(out var frame, out var sender, out var caller))
-            Decode(frame, sender, caller);
+        while (_clientQueue.TryDequeue(out var next))
+        {
+            Decode(next.Frame, next.Sender, next.Caller);
+            next.Frame.Release();
+        }
         ScheduleFlush();
     }
 

@@ -11,14 +11,11 @@ namespace Firecloud.Actors.Coordinator;
 /// Queues client frames until the coordinator can process them, and shares throughput fairly among users and then among each
 /// user's clients. The frames of each client keep their order. This type is not thread-safe.
 /// </summary>
+/// <remarks>A queued frame remains charged to <see cref="ClientBacklogs"/> until the caller releases it.</remarks>
 /// <param name="maxBytesPerFlush">
 /// The number of frame bytes to process between two flushes. At least one frame is always processed.
 /// </param>
-/// <param name="maxQueuedBytes">
-/// The approximate limit for all queued frames, in bytes. Above the limit, frames from a principal that exceeds its fair share
-/// are dropped, and the client must retry.
-/// </param>
-internal sealed class UndecodedFrameQueue(int maxBytesPerFlush, long maxQueuedBytes)
+internal sealed class UndecodedFrameQueue(int maxBytesPerFlush)
 {
     // The minimum number of bytes charged per frame, because even a tiny frame takes memory and processing time.
     private const int MinFrameCost = 256;
@@ -30,7 +27,7 @@ internal sealed class UndecodedFrameQueue(int maxBytesPerFlush, long maxQueuedBy
     public bool IsEmpty => _frames.Count == 0;
 
     /// <summary>Admits a client frame for immediate processing if nothing is queued and the byte budget is not used up.</summary>
-    /// <returns>True if the caller must process the frame now; false if the frame was queued or dropped.</returns>
+    /// <returns>True if the caller must process the frame now; false if the frame was queued.</returns>
     public bool AdmitOrEnqueue(Frame frame, IActorRef sender, Caller caller)
     {
         if (IsEmpty && _remainingBudgetBytes > 0)
@@ -49,14 +46,12 @@ internal sealed class UndecodedFrameQueue(int maxBytesPerFlush, long maxQueuedBy
     public void OnFlush() => _remainingBudgetBytes = maxBytesPerFlush;
 
     /// <summary>Dequeues the next frame in fair order, unless the queue is empty or the byte budget is used up.</summary>
-    public bool TryDequeue(out Frame frame, out IActorRef sender, out Caller caller)
+    public bool TryDequeue(out (Frame Frame, IActorRef Sender, Caller Caller) next)
     {
-        frame = null!;
-        sender = null!;
-        caller = default;
-        if (_remainingBudgetBytes <= 0 || !_frames.TryDequeue(out var next))
+        next = default;
+        if (_remainingBudgetBytes <= 0 || !_frames.TryDequeue(out next))
             return false;
-        (frame, sender, caller) = next;
+        var (frame, sender, caller) = next;
         _remainingBudgetBytes -= frame.Bytes.Length;
         var client = (caller.Requester.Principal, sender.Path.Address);
         if (ReferenceEquals(_waitingClients[client].LastFrame, frame))
@@ -68,13 +63,8 @@ internal sealed class UndecodedFrameQueue(int maxBytesPerFlush, long maxQueuedBy
     {
         var client = (caller.Requester.Principal, sender.Path.Address);
         var flow = _waitingClients.GetValueOrDefault(client).Flow ?? new Flow(client.Principal ?? "");
-        var cost = Math.Max(MinFrameCost, frame.Bytes.Length);
-        var share = maxQueuedBytes / Math.Max(1, _frames.PrincipalCount);
-        if (_frames.Cost + cost > maxQueuedBytes && _frames.GetCost(flow.Principal) + cost > share)
-            return;
-        // Copy the bytes, because a slice would keep the entire receive buffer alive.
-        var copy = new Frame(frame.Bytes.ToArray());
-        _frames.Enqueue(flow, (copy, sender, caller), cost);
+        var copy = frame.MoveToCopy();
+        _frames.Enqueue(flow, (copy, sender, caller), Math.Max(MinFrameCost, copy.Bytes.Length));
         _waitingClients[client] = (flow, copy);
     }
 }

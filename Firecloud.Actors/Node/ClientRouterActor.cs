@@ -34,7 +34,7 @@ internal sealed class ClientRouterActor(
 {
     private readonly DenialAudit _denials = new(Context.System);
     private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
-    private readonly ClientBacklogs _backlogs = new(node.Settings.Limits);
+    private readonly ClientBacklogs _backlogs = new(node.Settings.Limits, node.Settings.Memory.FrameBytes);
 
     protected override void PreStart()
     {
@@ -55,9 +55,8 @@ internal sealed class ClientRouterActor(
             return;
         }
         frame.MayBeFromClient = true;
-        // The senders that cannot be identified share one backlog.
-        var isUnlimited = peer is { Client: null } || !node.Settings.Access.HasSecret;
-        if (isUnlimited || _backlogs.TryAdd(peer?.Client ?? "", service, frame))
+        // The senders without a client secret share one backlog.
+        if (peer is { Member: >= 0 } || _backlogs.TryAdd(peer?.Client ?? "", service, frame))
             GetActor(service).Forward(frame);
     }
 

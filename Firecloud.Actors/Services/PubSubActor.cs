@@ -50,7 +50,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     {
         _node = node;
         _startedMs = node.Time.MonotonicMs();
-        _router = new PublishRouter(node.Self, node.Boot, node.Settings.FrameSize, (user, messages, followsLoss) =>
+        _router = new PublishRouter(node.Self, node.Boot, node.Settings.FrameSize, node.Settings.Memory.PublishBytes, (user, messages, followsLoss) =>
             node.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
         );
         _surveys = new SubscriptionSurveys(_router, node.Boot);

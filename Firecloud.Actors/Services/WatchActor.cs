@@ -31,7 +31,6 @@ namespace Firecloud.Actors.Services;
 /// </summary>
 internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
 {
-    private const long MemoryLimitBytes = 64 << 20;
     private const int BusyTickMs = 5;
     private const int IdleTickMs = 1000;
     private const int GetTimeoutMs = 3000;
@@ -42,7 +41,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     private readonly WatchHub _hub = new(
         node.Configuration,
         node.Self,
-        new WatchLimits(MemoryLimitBytes) { MaxPrefixBytes = node.Settings.Limits.MaxKeyBytes },
+        new WatchLimits(node.Settings.Memory.WatchBytes) { MaxPrefixBytes = node.Settings.Limits.MaxKeyBytes },
         Random.Shared
     );
     private NodeContext _node = node;

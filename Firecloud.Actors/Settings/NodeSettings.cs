@@ -34,16 +34,15 @@ internal sealed class NodeSettings
             );
         DeclaredClusterId = ClusterIdSetting.Read(reader) is var id && Configuration.Placement.Cell == 0 ? id : 0;
         Storage = new StorageSettings(reader, Configuration, Self, isSpare: Join is not null);
-        var autoCommitBytes = GetAutoCommitBytes(AvailableMemory.Bytes);
         Limits = new SizeLimits(reader.ReadBytes("limits.key", 1, 65536), reader.ReadBytes("limits.value", 1, 8 << 20))
         {
-            MaxCommitBytes = reader.ReadBytesOrAuto("limits.transaction", 64 << 10, 48 << 20, autoCommitBytes),
+            MaxCommitBytes = reader.ReadBytesOrAuto("limits.transaction", 64 << 10, 48 << 20, Memory.CommitBytes),
         };
         RequestTimeoutMs = reader.ReadMilliseconds("request-timeout", 10, 600_000);
         SlowLogThreshold = TimeSpan.FromMilliseconds(reader.ReadMilliseconds("slow-log-threshold", 0, 600_000));
         Gateway = ReadGatewayLimits(reader);
         var hasMemoryLimit = reader.ReadLongBytes("advanced.coordinator.memory", 0, 1L << 40) > 0;
-        var cacheScale = hasMemoryLimit ? 1 : AvailableMemory.CacheScale;
+        var cacheScale = hasMemoryLimit ? 1 : Memory.CacheScale;
         var maxCachedKeys = reader.ReadInt("advanced.coordinator.max-cached-keys", 0, 100_000_000);
         Proposer = new ProposerLimits(
             MaxInFlightCalls: 65_536,
@@ -59,7 +58,7 @@ internal sealed class NodeSettings
             AcceptDelayMs = reader.ReadMilliseconds("advanced.coordinator.accept-delay", 0, 100),
             HedgeAfterMs = reader.ReadMilliseconds("advanced.coordinator.hedge-after", 0, 10_000),
             HandOverTimeoutMs = Gateway.AttemptTimeoutMs / 2, // A held request must not be retried.
-            MaxMemoryBytes = reader.ReadMemoryLimit("advanced.coordinator.memory", 256 << 20),
+            MaxMemoryBytes = reader.ReadMemoryLimit("advanced.coordinator.memory", Memory.OwnerBytes),
             CacheScale = cacheScale,
         };
         MaxGateways = reader.ReadInt("advanced.coordinator.max-gateways", 16, 10_000_000);
@@ -72,9 +71,9 @@ internal sealed class NodeSettings
         );
         bool? kv739 = reader.ReadString("kv739") == "auto" ? null : reader.ReadBoolean("kv739");
         LogFormat = reader.ReadChoice<LogFormat>("log-format", "auto, text or json");
-        Resp = new RespSettings(reader);
+        Resp = new RespSettings(reader, Memory);
         Http = ListenAddress.Read(reader, "http.listen");
-        HttpMemoryBytes = reader.ReadMemoryLimit("http.memory", 128 << 20);
+        HttpMemoryBytes = reader.ReadMemoryLimit("http.memory", Memory.HttpBytes);
         HttpPeerTimeoutMs = reader.ReadMilliseconds("advanced.http.peer-timeout", 2000, 3_600_000);
         var hasUserList = SettingTypes.Find(config, "firecloud.security.users") is not null;
         Security = new SecuritySettings(reader.GetSection("security"), hasUserList);
@@ -113,6 +112,9 @@ internal sealed class NodeSettings
 
     /// <summary>Gets the storage settings.</summary>
     public StorageSettings Storage { get; }
+
+    /// <summary>Gets the planned limits of the queues and caches. A setting overrides its planned limit.</summary>
+    public MemoryPlan Memory => Storage.Memory;
 
     /// <summary>Gets the maximum sizes of keys and values.</summary>
     public SizeLimits Limits { get; }
@@ -189,15 +191,7 @@ internal sealed class NodeSettings
         return new NodeSettings(config);
     }
 
-    /// <summary>Returns the default of <c>limits.transaction</c> for a heap size, in bytes.</summary>
-    /// <remarks>
-    /// Each queue admits a message that exceeds its budget, and each stage copies a commit. An owner under load therefore holds
-    /// about 20 times the largest commit, in addition to its caches and the reserve of the garbage collector.
-    /// </remarks>
-    internal static long GetAutoCommitBytes(long heapBytes) =>
-        AvailableMemory.GetFraction(16 << 20, divisor: 32, heapBytes - (256 << 20));
-
-    private static GatewayLimits ReadGatewayLimits(ConfigReader reader) =>
+    private GatewayLimits ReadGatewayLimits(ConfigReader reader) =>
         new(
             reader.ReadInt("advanced.gateway.max-pending", 1, 1_000_000),
             reader.ReadMilliseconds("advanced.gateway.attempt-timeout", 20, 60_000),
@@ -206,7 +200,7 @@ internal sealed class NodeSettings
         )
         {
             MaxBatches = 1,
-            MaxPendingBytes = reader.ReadMemoryLimit("advanced.gateway.memory", 128 << 20),
+            MaxPendingBytes = reader.ReadMemoryLimit("advanced.gateway.memory", Memory.GatewayBytes),
             WindowBytes = reader.ReadBytes("advanced.gateway.window", 64 << 10, 1 << 30),
         };
 

@@ -1,4 +1,5 @@
 using Firecloud.Common.Addresses;
+using Firecloud.Common.Runtime;
 using Firecloud.Common.Settings;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Settings;
@@ -10,7 +11,7 @@ internal sealed class RespSettings
 {
     private const int MiB = 1 << 20;
 
-    internal RespSettings(ConfigReader reader)
+    internal RespSettings(ConfigReader reader, MemoryPlan memory)
     {
         Listen = ListenAddress.Read(reader, "resp.listen");
         AdvertisedAddress = ReadAdvertisedAddress(reader, "resp.advertise");
@@ -28,7 +29,8 @@ internal sealed class RespSettings
         MaxPipeline = reader.ReadInt("advanced.resp.max-pipeline", 1, 65_536);
         MaxQueryBytes = reader.ReadBytes("advanced.resp.max-query-buffer", MiB, 1 << 30);
         MaxOutputBytes = reader.ReadBytes("advanced.resp.max-output", MiB, 1 << 30);
-        MemoryBytes = reader.ReadMemoryLimit("resp.memory", 256 * MiB);
+        MemoryBytes = reader.ReadMemoryLimit("resp.memory", memory.RedisBytes);
+        ConnectionBytes = memory.ConnectionBytes;
         OutputTimeoutMs = reader.ReadMilliseconds("advanced.resp.output-timeout", 100, 600_000);
         LoginTimeoutMs = reader.ReadMilliseconds("advanced.resp.login-timeout", 100, 600_000);
         KeepAliveMs = reader.ReadMilliseconds("advanced.resp.keepalive", 0, 7_200_000);
@@ -46,6 +48,9 @@ internal sealed class RespSettings
         };
         AllowsFlush = reader.ReadBoolean("resp.allow-flushall");
     }
+
+    /// <inheritdoc cref="MemoryPlan.ConnectionBytes"/>
+    public long ConnectionBytes { get; }
 
     /// <summary>Gets the address of the RESP listener, or null if the listener is disabled.</summary>
     public ListenAddress? Listen { get; }

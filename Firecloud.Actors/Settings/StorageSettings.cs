@@ -15,9 +15,6 @@ internal sealed class StorageSettings
     private const long MiB = 1 << 20;
     private const long TiB = 1L << 40;
 
-    // Subtracted from the default store limit (half of the heap), so that a small heap still fits the buffers of a busy node.
-    private const long HeapReserveBytes = 48 * MiB;
-
     // A node needs about one processor to receive and to store this many bytes per second.
     private const long CompactionRatePerProcessor = 64 * MiB;
 
@@ -51,19 +48,17 @@ internal sealed class StorageSettings
             );
         if (directory.AsSpan().ContainsAny('{', '}'))
             throw reader.InvalidSetting("storage.data-dir", directory, "has an unknown placeholder. Use {node} or {address}.");
-        var defaultLimitBytes = Math.Max(16 * MiB, AvailableMemory.Bytes / 2 - HeapReserveBytes);
-        MemoryLimitBytes = reader.ReadMemoryLimit("storage.memory-limit", defaultLimitBytes, divisor: 2);
-        if (!IsOnDisk && MemoryLimitBytes >= AvailableMemory.Bytes)
+        MemoryLimitBytes = reader.ReadMemoryLimit("storage.memory-limit", Memory.RecordBytes);
+        if (!IsOnDisk && MemoryLimitBytes >= Memory.HeapBytes)
             throw reader.InvalidSetting(
                 "storage.memory-limit",
                 $"{MemoryLimitBytes / MiB} MiB",
-                $"must be less than the heap limit of {AvailableMemory.Bytes / MiB} MiB. Use 0, or give the process more memory."
+                $"must be less than the heap limit of {Memory.HeapBytes / MiB} MiB. Use 0, or give the process more memory."
             );
         Caches = ReadCaches(reader);
         var cacheEntries = reader.ReadStrings("storage.caches").Distinct().Order(StringComparer.Ordinal);
         CachesChecksum = Crc32.HashToUInt32(Encoding.UTF8.GetBytes(string.Join('\n', cacheEntries)));
-        var autoBufferBytes = AvailableMemory.GetFraction(32 * MiB, divisor: 48);
-        var writeBufferBytes = reader.ReadBytesOrAuto("advanced.storage.write-buffer", MiB, 1 << 30, autoBufferBytes);
+        var writeBufferBytes = reader.ReadBytesOrAuto("advanced.storage.write-buffer", MiB, 1 << 30, Memory.WriteBufferBytes);
         var reserveBytes = reader.ReadLongBytes("advanced.storage.reserve", 0, TiB);
         if (reserveBytes != 0 && reserveBytes < 3 * writeBufferBytes)
         {
@@ -83,11 +78,11 @@ internal sealed class StorageSettings
             Member = self,
             Votes = configuration.Votes.ToArray(),
             Shards = configuration.Shards,
-            BlockCacheBytes = reader.ReadMemoryLimit("storage.block-cache", TiB),
+            BlockCacheBytes = reader.ReadMemoryLimit("storage.block-cache", Memory.BlockCacheBytes),
             WriteBufferBytes = writeBufferBytes,
             ReserveBytes = reserveBytes,
             CompactionBytesPerSecond = compactionRate,
-            ParallelCompactions = GetParallelCompactions(Environment.ProcessorCount, AvailableMemory.Bytes),
+            ParallelCompactions = GetParallelCompactions(Environment.ProcessorCount, MemoryPlan.AvailableBytes),
             ScrubBytesPerSecond = ReadRate(reader, "advanced.storage.scrub-rate"),
         };
     }
@@ -96,6 +91,9 @@ internal sealed class StorageSettings
     /// Gets a value indicating whether records are stored on disk. If false, records are kept in memory and are lost on restart.
     /// </summary>
     public bool IsOnDisk { get; }
+
+    /// <summary>Gets the memory plan for this kind of store.</summary>
+    public MemoryPlan Memory => IsOnDisk ? MemoryPlan.OnDisk : MemoryPlan.InMemory;
 
     /// <summary>Gets the size in bytes at which an in-memory store is full.</summary>
     public long MemoryLimitBytes { get; }

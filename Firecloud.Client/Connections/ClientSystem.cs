@@ -11,6 +11,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 

@@ -16,7 +16,7 @@ public sealed record FirecloudClientOptions
         {
             MaxBatches = 1,
             WindowBytes = GatewayLimits.DefaultWindowBytes,
-            MaxPendingBytes = AvailableMemory.GetFraction(128 << 20, divisor: 8),
+            MaxPendingBytes = Math.Min(128 << 20, MemoryPlan.AvailableBytes / 8),
         };
 
     /// <summary>Gets the timeout of each operation, including its retries. The default is 5 seconds.</summary>

@@ -112,17 +112,11 @@ internal sealed class ConfigReader(Config config, string path)
             : bytes;
     }
 
-    /// <summary>
-    /// Reads a memory limit in bytes. The value must be at least 1 MiB, or 0 to use a fraction of the memory that is available to
-    /// the runtime.
-    /// </summary>
-    /// <param name="key">The name of the setting, relative to the section.</param>
-    /// <param name="max">The maximum default limit, in bytes. This maximum applies only when the setting is 0.</param>
-    /// <param name="divisor">The number by which the available memory is divided when the setting is 0.</param>
-    public long ReadMemoryLimit(string key, long max, int divisor = 8) =>
+    /// <summary>Reads a memory limit in bytes. The value must be at least 1 MiB, or 0 for the planned limit.</summary>
+    public long ReadMemoryLimit(string key, long plannedBytes) =>
         ReadLongBytes(key, 0, TiB) switch
         {
-            0 => AvailableMemory.GetFraction(max, divisor),
+            0 => plannedBytes,
             < MiB and var size => throw InvalidSetting(
                 key,
                 $"{size} B",

@@ -3,6 +3,7 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Spare;
+using Firecloud.Common.Runtime;
 using Firecloud.Host.Startup;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Connections;
@@ -32,7 +33,7 @@ internal static class StartupChecks
     {
         var findings = new List<Finding>();
         var sockets = new List<Socket>();
-        if (MinimumMemoryCheck.Validate(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } memoryError)
+        if (MinimumMemoryCheck.Validate(MemoryPlan.AvailableBytes) is { } memoryError)
             findings.Add(new Finding($"{settings.Address}", memoryError, Remedy));
         await CheckAsync("Failed to start the actor system: ", () =>
             AkkaOverUdp.CreateSystem("firecloud", IsolatedConfig.WithFallback(config)).Terminate()

@@ -1,5 +1,6 @@
 using Firecloud.Actors.Settings;
 using Firecloud.Common.Logs;
+using Firecloud.Common.Runtime;
 using Firecloud.Host.Logs;
 using Firecloud.Host.Shell;
 using Firecloud.Storage;
@@ -18,7 +19,7 @@ internal static class NodeHost
     /// <param name="configure">Adds the hosted services.</param>
     public static async Task<int> RunAsync(string name, NodeSettings settings, Action<HostApplicationBuilder> configure)
     {
-        if (MinimumMemoryCheck.Validate(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } error)
+        if (MinimumMemoryCheck.Validate(MemoryPlan.AvailableBytes) is { } error)
         {
             Printer.PrintError($"{name} failed to start: {error}");
             return ExitCodes.CannotStart;

@@ -11,7 +11,6 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class LargeTransactionLoadTests(ITestOutputHelper output)
 {
     private const long ContainerBytes = 512 << 20;
-    private const long MarginBytes = 64 << 20; // Without a real container, the garbage collector fills the whole heap.
     private const int ValueBytes = 1_000_000;
     private const int Clients = 16;
     private const int TransactionsPerClient = 2;
@@ -48,7 +47,7 @@ public sealed class LargeTransactionLoadTests(ITestOutputHelper output)
         Assert.DoesNotContain("OutOfMemory", cluster.Logs, StringComparison.Ordinal);
         var peakBytes = cluster.RunningNodes.Max(node => cluster.Node(node).PeakAnonymousBytes);
         output.WriteLine($"A node had at most {peakBytes >> 20} MiB of anonymous memory.");
-        Assert.InRange(peakBytes, 0, ContainerBytes + MarginBytes);
+        Assert.InRange(peakBytes, 0, ContainerBytes);
         await client.ExecuteAsync(CreateTransaction(Clients, maxValues));
         var refusal = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
             client.ExecuteAsync(CreateTransaction(Clients, values: 15))

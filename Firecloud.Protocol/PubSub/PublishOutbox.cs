@@ -13,13 +13,11 @@ namespace Firecloud.Protocol.PubSub;
 /// <param name="self">The index of the local member.</param>
 /// <param name="boot">The boot ID of the local node.</param>
 /// <param name="maxBatchBytes">The approximate maximum size of a batch, in bytes.</param>
-internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
+/// <param name="maxRetainedBytes">The maximum total size of the messages that are kept for unresponsive members.</param>
+internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes, long maxRetainedBytes)
 {
     /// <summary>The time for which a message is kept for a member that does not respond, in milliseconds.</summary>
     public const int RetentionMs = 10_000;
-
-    /// <summary>The maximum total size of the messages retained for an unresponsive member, in bytes.</summary>
-    public const int MaxRetainedBytes = 16 << 20;
 
     private readonly Dictionary<int, Dictionary<string, PublishStream>> _streams = []; // By member and user.
     private MemberSet _reachable;
@@ -150,7 +148,7 @@ internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
     private void LimitRetainedBytes(int member)
     {
         PublishStream[] retaining = [.. _streams[member].Values.Where(stream => !IsAwaited(member, stream))];
-        for (var excess = retaining.Sum(stream => stream.UnsentBytes) - MaxRetainedBytes; excess > 0; )
+        for (var excess = retaining.Sum(stream => stream.UnsentBytes) - maxRetainedBytes; excess > 0; )
         {
             var largest = retaining.MaxBy(stream => stream.UnsentBytes)!;
             var before = largest.UnsentBytes;

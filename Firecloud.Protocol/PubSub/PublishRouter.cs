@@ -10,14 +10,15 @@ namespace Firecloud.Protocol.PubSub;
 /// <param name="self">The index of the local member in its cell.</param>
 /// <param name="boot">The boot ID of the local node.</param>
 /// <param name="maxBatchBytes">The approximate maximum size of a batch, in bytes.</param>
+/// <param name="maxRetainedBytes">The maximum size of the messages that are kept for the unresponsive members of a cell.</param>
 /// <param name="deliver">Passes the messages to the local subscribers.</param>
-internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, MessageDelivery deliver)
+internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, long maxRetainedBytes, MessageDelivery deliver)
 {
     private readonly Dictionary<int, CellExchange> _others = [];
     private long _droppedForFormerCells;
 
     /// <summary>Gets the Pub/Sub outbox and inbox for the local cell.</summary>
-    public CellExchange Home { get; } = new(new PublishOutbox(self, boot, maxBatchBytes), new PublishInbox(deliver));
+    public CellExchange Home { get; } = new(new PublishOutbox(self, boot, maxBatchBytes, maxRetainedBytes), new PublishInbox(deliver));
 
     /// <summary>Gets the Pub/Sub outbox and inbox for each remote cell.</summary>
     public Dictionary<int, CellExchange>.ValueCollection Others => _others.Values;
@@ -43,7 +44,7 @@ internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, Mes
         {
             if (!_others.TryGetValue(cell.Id, out var exchange))
             {
-                exchange = new(new PublishOutbox(self, boot, maxBatchBytes), new PublishInbox(deliver));
+                exchange = new(new PublishOutbox(self, boot, maxBatchBytes, maxRetainedBytes), new PublishInbox(deliver));
                 _others[cell.Id] = exchange;
             }
             exchange.Members = cell.Configuration.Members;

@@ -2,17 +2,13 @@
 // accounting granularity, and the spare capacity of collections. This class keeps that memory small, and limits the number of
 // clients so that it fits into the heap.
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Runtime;
 
 namespace Firecloud.Server.Limits;
 
 /// <summary>Bounds the memory of client connections that does not count toward the shared memory limit.</summary>
 internal static class ClientOverhead
 {
-    /// <summary>
-    /// The estimated maximum memory per connection that the memory limit does not track, assuming the smallest read-ahead buffer.
-    /// </summary>
-    public const int BytesPerClient = 64 * 1024;
-
     /// <summary>The client count above which connections shrink their internal collections after a long pipeline.</summary>
     public const int MaxClientsWithSpareCapacity = 256;
 
@@ -25,14 +21,12 @@ internal static class ClientOverhead
     private const int MinReadAheadBytes = 16 * 1024;
     private const int MaxReadAheadBytes = 64 * 1024;
 
-    /// <summary>Returns the maximum number of clients whose connection overhead fits into half of the available memory.</summary>
-    /// <param name="availableBytes">The memory that is available to the runtime, in bytes.</param>
-    public static int GetMaxClients(long availableBytes) => (int)Math.Clamp(availableBytes / 2 / BytesPerClient, 1, int.MaxValue);
+    /// <summary>Returns the maximum number of clients that fit into the planned memory of the connections.</summary>
+    public static int GetMaxClients(long plannedBytes) => (int)Math.Min(plannedBytes / MemoryPlan.BytesPerConnection, int.MaxValue);
 
-    /// <summary>Returns the maximum number of unauthenticated connections, which may use an eighth of the memory.</summary>
-    /// <inheritdoc cref="GetMaxClients"/>
-    public static int GetMaxUnauthenticated(long availableBytes) =>
-        (int)Math.Clamp(availableBytes / 8 / BytesPerLogin, ConnectionQuota.ReservedForLogins, int.MaxValue);
+    /// <summary>Returns the maximum number of unauthenticated connections, whose handshakes may use half as much.</summary>
+    public static int GetMaxUnauthenticated(long plannedBytes) =>
+        (int)Math.Clamp(plannedBytes / 2 / BytesPerLogin, ConnectionQuota.ReservedForLogins, int.MaxValue);
 
     /// <summary>Returns the number of bytes that Kestrel may read ahead from the socket of a busy connection.</summary>
     public static long GetReadAheadBytes(RespSettings settings) =>

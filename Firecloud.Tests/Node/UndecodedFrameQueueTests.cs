@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using Akka.Actor;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Coordinator;
@@ -12,7 +13,7 @@ public class UndecodedFrameQueueTests
 {
     private const int FrameBytes = 1000;
 
-    private readonly UndecodedFrameQueue _queue = new(maxBytesPerFlush: 3 * FrameBytes, maxQueuedBytes: 40 * FrameBytes);
+    private readonly UndecodedFrameQueue _queue = new(maxBytesPerFlush: 3 * FrameBytes);
 
     [Fact]
     public void Queue_defers_frames_that_exceed_the_byte_limit_until_the_next_flush()
@@ -45,38 +46,30 @@ public class UndecodedFrameQueueTests
     }
 
     [Fact]
-    public void Full_client_queue_drops_frames_only_from_the_principal_that_filled_the_queue()
+    public void Queued_frame_remains_in_its_backlog_until_it_is_decoded()
     {
-        for (var i = 0; i < 100; i++)
-            Offer(new Client("a", i % 7), i);
-        Assert.False(Offer(new Client("b", 1), 0));
-        var order = new List<string>();
-        while (!_queue.IsEmpty)
-        {
-            _queue.OnFlush();
-            order.AddRange(Drain());
-        }
-        Assert.Equal(41, order.Count);
-        Assert.Equal("b1:0", order[1]);
-    }
-
-    [Fact]
-    public void Queue_drops_a_frame_that_must_wait_but_is_larger_than_the_queue_capacity()
-    {
-        Offer(new Client("a", 1), 0, 1000 * FrameBytes);
-        Assert.False(Offer(new Client("a", 1), 1, 1000 * FrameBytes));
+        var client = new Client("a", 1);
+        for (var i = 0; i < 3; i++)
+            Offer(client, i);
+        var backlog = new StrongBox<long>();
+        var frame = new Frame(new byte[FrameBytes]);
+        frame.AddToBacklog(backlog, FrameBytes);
+        Assert.False(_queue.AdmitOrEnqueue(frame, client, client.Caller));
+        frame.Release();
+        Assert.Equal(FrameBytes, backlog.Value);
         _queue.OnFlush();
-        Assert.Empty(Drain()); // The second frame was dropped because it exceeds the capacity of the queue.
-        Assert.True(Offer(new Client("a", 1), 2));
+        Assert.True(_queue.TryDequeue(out var next));
+        next.Frame.Release();
+        Assert.Equal(0, backlog.Value);
     }
 
-    private bool Offer(Client client, int number, int length = FrameBytes) =>
-        _queue.AdmitOrEnqueue(new Frame((byte[])[(byte)number, .. new byte[length - 1]]), client, client.Caller);
+    private bool Offer(Client client, int number) =>
+        _queue.AdmitOrEnqueue(new Frame((byte[])[(byte)number, .. new byte[FrameBytes - 1]]), client, client.Caller);
 
     private IEnumerable<string> Drain()
     {
-        while (_queue.TryDequeue(out var frame, out var sender, out var caller))
-            yield return $"{caller.Requester.Principal}{sender.Path.Address.Port}:{frame.Bytes.Span[0]}";
+        while (_queue.TryDequeue(out var next))
+            yield return $"{next.Caller.Requester.Principal}{next.Sender.Path.Address.Port}:{next.Frame.Bytes.Span[0]}";
     }
 
     private sealed class Client(string principal, int port) : MinimalActorRef

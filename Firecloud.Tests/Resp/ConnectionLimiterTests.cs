@@ -77,7 +77,7 @@ public sealed class ConnectionLimiterTests
 
     [Theory]
     [InlineData(128, 256)]
-    [InlineData(4096, 2048)]
+    [InlineData(1024, 2048)]
     public void Unauthenticated_connection_limit_grows_with_memory_from_a_fixed_minimum(long memoryMiB, int expected) =>
         Assert.Equal(expected, ClientOverhead.GetMaxUnauthenticated(memoryMiB << 20));
 

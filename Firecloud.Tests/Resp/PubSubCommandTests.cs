@@ -51,7 +51,7 @@ public sealed class PubSubCommandTests(PublishFixture fixture) : IClassFixture<P
     [Fact]
     public void Subscription_query_is_retransmitted_and_waits_only_once_for_an_unresponsive_member()
     {
-        var router = new PublishRouter(0, 1, 1024, (_, _, _) => Task.FromResult<int[]>([]));
+        var router = new PublishRouter(0, 1, 1024, maxRetainedBytes: 16 << 20, (_, _, _) => Task.FromResult<int[]>([]));
         router.Home.Outbox.SetReceivers([1, 2, 3, 4]);
         router.Home.Outbox.SetView(reachable: [0, 1, 2, 3], suspected: [3], nowMs: 0);
         var surveys = new SubscriptionSurveys(router, 0);

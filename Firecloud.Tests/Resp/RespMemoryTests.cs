@@ -59,7 +59,7 @@ public sealed class RespMemoryTests
     [Fact]
     public void ClientOverhead_derives_the_client_limit_from_memory_and_trims_an_emptied_dictionary()
     {
-        Assert.Equal(2048, ClientOverhead.GetMaxClients(256 << 20));
+        Assert.Equal(2048, ClientOverhead.GetMaxClients(64 << 20));
         var dictionary = Enumerable.Range(0, 1000).ToDictionary(i => i);
         dictionary.Clear();
         ClientOverhead.Trim(dictionary);

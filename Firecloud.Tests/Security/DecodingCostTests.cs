@@ -94,7 +94,7 @@ public sealed class DecodingCostTests
     [Fact]
     public void ClientBacklogs_drops_only_the_frames_of_the_client_and_the_actor_whose_backlog_is_full()
     {
-        var backlogs = new ClientBacklogs(Limits);
+        var backlogs = new ClientBacklogs(Limits, maxBytes: 32 << 20);
         var status = Codec.AnyCluster.Encode(new StatusRequest());
         var admitted = Enumerable.Range(0, 1000).Select(_ => new Frame(status)).TakeWhile(TryAdd).ToList();
         Assert.InRange(admitted.Count, 100, 300);
@@ -106,6 +106,20 @@ public sealed class DecodingCostTests
         Assert.False(TryAdd(new Frame(status)));
 
         bool TryAdd(Frame frame) => backlogs.TryAdd("app", ClientService.Master, frame);
+    }
+
+    [Fact]
+    public void ClientBacklogs_shares_one_limit_among_the_clients()
+    {
+        const int MiB = 1 << 20;
+        var backlogs = new ClientBacklogs(Limits, maxBytes: 32 * MiB);
+        var bytes = new byte[MiB];
+        var largestCommit = (int)(ClientFrames.GetMaxBytes(Limits, AccessLevel.Write) / MiB);
+        Assert.InRange(Fill("first"), 32, 33 + largestCommit);
+        Assert.Equal(16, Fill("second"));
+
+        int Fill(string client) =>
+            Enumerable.Range(0, 1000).TakeWhile(_ => backlogs.TryAdd(client, ClientService.Coordinator, new Frame(bytes))).Count();
     }
 
     // Nodes of all versions must agree on which roots are valid, because that decides whether a commit record counts.

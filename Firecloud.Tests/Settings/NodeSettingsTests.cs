@@ -33,15 +33,11 @@ public class NodeSettingsTests
     [Fact]
     public void Key_cache_grows_with_the_machine_unless_it_is_configured()
     {
-        var scale = AvailableMemory.CacheScale;
+        var scale = MemoryPlan.OnDisk.CacheScale;
         var limits = Read("").Proposer;
         Assert.Equal((100_000 * scale, scale), (limits.MaxCachedKeys, limits.CacheScale));
         Assert.Equal(500, Read("firecloud.advanced.coordinator.max-cached-keys = 500").Proposer.MaxCachedKeys);
     }
-
-    [Theory, InlineData(192, 1), InlineData(384, 4), InlineData(768, 16), InlineData(65_536, 16)]
-    public void Default_transaction_limit_follows_the_heap(long heapMiB, long limitMiB) =>
-        Assert.Equal(limitMiB << 20, NodeSettings.GetAutoCommitBytes(heapMiB << 20));
 
     [Fact]
     public void Compaction_rate_grows_with_the_processor_count_unless_it_is_configured()

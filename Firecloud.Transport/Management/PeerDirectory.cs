@@ -4,6 +4,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Runtime.CompilerServices;
 using Akka.Actor;
+using Firecloud.Common.Timing;
 
 namespace Firecloud.Transport.Management;
 
@@ -79,12 +80,12 @@ internal sealed class PeerDirectory
     /// <summary>Gets or sets why a peer's versions were rejected, or null if a peer has become reachable since.</summary>
     public string? VersionError { get; set; }
 
-    /// <inheritdoc cref="Timing.LocalHealth.IsOverloaded"/>
+    /// <inheritdoc cref="LocalHealth.IsOverloaded"/>
     public bool IsOverloaded { get; set; }
 
     /// <summary>
     /// Gets or sets the factor by which actors stretch their failure detection timeouts. The factor is 1 unless this process or
-    /// a member is overloaded or starved of CPU time (see <see cref="Timing.LocalHealth"/>).
+    /// a member is overloaded or starved of CPU time (see <see cref="LocalHealth"/>).
     /// </summary>
     public int TimeoutMultiplier
     {

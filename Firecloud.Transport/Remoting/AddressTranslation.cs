@@ -61,11 +61,15 @@ internal sealed class AddressTranslation(Address local, Address external)
             var start = offset - CodedOutputStream.ComputeLengthSize(reader.Bytes.Length);
             if (message[start - 1] >= 0x80 || Replace(reader.Bytes, fields[1..], replace) is not { } value)
                 return null;
-            var length = new byte[Leb128.GetSize((ulong)value.Length)];
-            Leb128.Write(length, (ulong)value.Length);
-            return [.. message[..start], .. length, .. value, .. message[(offset + reader.Bytes.Length)..]];
+            return [.. message[..start], .. EncodeVarint(value.Length), .. value, .. message[(offset + reader.Bytes.Length)..]];
         }
         return null;
+    }
+
+    private static byte[] EncodeVarint(int value)
+    {
+        var bytes = new byte[Leb128.MaxBytes];
+        return bytes[..Leb128.Write(bytes, (ulong)value)];
     }
 
     // Encodes an AddressData message, whose fields are the system, the host, the port and the protocol.

@@ -49,6 +49,14 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
         ArrayPool<byte>.Shared.Return(array);
     }
 
+    /// <summary>Returns a copy that takes over the frame's backlog, and does not keep the entire receive buffer alive.</summary>
+    internal Frame MoveToCopy()
+    {
+        var copy = new Frame(_bytes.ToArray()) { _backlog = _backlog, _backlogBytes = _backlogBytes };
+        _backlog = null;
+        return copy;
+    }
+
     /// <summary>Adds bytes to a thread-safe counter until <see cref="Release"/> is called.</summary>
     internal void AddToBacklog(StrongBox<long> backlog, int bytes)
     {

@@ -6,6 +6,8 @@
 //
 // A report expires unless it is refreshed. Reports of one process are ordered by sequence number. A report with a lower boot ID
 // than the stored report is ignored until the stored report expires.
+using Firecloud.Common.Timing;
+
 namespace Firecloud.Transport.Routing;
 
 /// <summary>The timing parameters of link probing and routing, in microseconds.</summary>
@@ -69,7 +71,7 @@ internal sealed class LinkStates
     /// <summary>Gets a bit mask of the members from which this node receives datagrams directly.</summary>
     public uint InboundLinks { get; private set; }
 
-    /// <summary>Gets or sets this node's timeout multiplier. See <see cref="Timing.LocalHealth"/>.</summary>
+    /// <summary>Gets or sets this node's timeout multiplier. See <see cref="LocalHealth"/>.</summary>
     public int LocalMultiplier { get; set; } = 1;
 
     /// <summary>

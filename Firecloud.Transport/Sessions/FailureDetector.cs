@@ -6,6 +6,7 @@
 // A peer that is late with an acknowledgement becomes suspected sooner. Suspicion is a hint, and safety does not depend on it.
 // The suspicion timeout adapts to recent response times, so that a busy peer is not mistaken for a failed peer.
 // Both timeouts are stretched while this process or the peer is starved of CPU time, and both follow the delay of a long queue.
+using Firecloud.Common.Timing;
 using Firecloud.Transport.Congestion;
 
 namespace Firecloud.Transport.Sessions;
@@ -120,7 +121,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
 
     /// <summary>Extends the timeouts, so that a process pause or CPU starvation is not mistaken for a peer failure.</summary>
     /// <param name="pauseUs">The duration of a local process pause in microseconds, which is excluded from the timeouts.</param>
-    /// <param name="multiplier">The new multiplier for the configured timeouts. See <see cref="Timing.LocalHealth"/>.</param>
+    /// <param name="multiplier">The new multiplier for the configured timeouts. See <see cref="LocalHealth"/>.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     public void AllowForLateness(long pauseUs, int multiplier, long nowUs)
     {

@@ -68,7 +68,7 @@ internal sealed class UdpSettings
             advanced.ReadMicroseconds("hold-down", 100, 60_000)
         );
         RelayBytesPerSecond = advanced.ReadLongBytes("relay-rate", 0, 16L << 30);
-        ClientBufferBytes = advanced.ReadMemoryLimit("client-buffers", 256 << 20, divisor: 6);
+        ClientBufferBytes = advanced.ReadMemoryLimit("client-buffers", MemoryPlan.OnDisk.SessionBytes);
         MaxClientAssociations = advanced.ReadInt("client-max-associations", 2, 10_000);
         ClientPermissions = new(advanced.ReadStrings("client-paths"), advanced.ReadInts("client-serializers"), [])
         {
@@ -256,8 +256,7 @@ internal sealed class UdpSettings
             MaxDatagramBytes = advanced.ReadBytes("max-datagram", 1_200, DatagramHeader.MaxDatagramSize),
             SendWindowBytes = sendWindowBytes,
             ReceiveWindowBytes = 2 << 20,
-            // The limit is generous, because rejecting a message only moves it to Akka's unbounded buffer.
-            QueueCapBytes = AvailableMemory.GetFraction(64 << 20, divisor: 16),
+            QueueCapBytes = MemoryPlan.OnDisk.LinkBytes,
             MaxMessageBytes = maxFrameBytes + FrameSlackBytes,
             MaxAssociations = 64, // Two nodes normally need two, and restarted associations temporarily need more.
             MaxProbeUs = advanced.ReadMicroseconds("max-probe-timeout", SessionSettings.MinProbeUs / 1_000, 10_000),

@@ -59,7 +59,7 @@ public sealed class FirecloudLeaseOption : LeaseOptionBase
         $$"""
             {{FirecloudLease.ConfigPath}} {
               lease-class = "{{Class.FullName}}, {{Class.Assembly.GetName().Name}}"
-              key-prefix = {{Transport.Settings.Hocon.Quote(KeyPrefix)}}
+              key-prefix = {{Common.Settings.Hocon.Quote(KeyPrefix)}}
               heartbeat-timeout = {{HeartbeatTimeout.TotalMilliseconds:0}} ms
               heartbeat-interval = {{HeartbeatInterval.TotalMilliseconds:0}} ms
               lease-operation-timeout = {{OperationTimeout.TotalMilliseconds:0}} ms

@@ -8,6 +8,7 @@ using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Server;
 using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Testing;
 

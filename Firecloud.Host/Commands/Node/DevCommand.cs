@@ -104,7 +104,7 @@ internal static class DevCommand
         var storage = SettingsLayer.Parse(
             DataOption.Name,
             directory is null
-                ? $"storage {{ kind = memory, memory-limit = {AvailableMemory.Bytes / 2 / cluster.Members.Length} }}"
+                ? $"storage {{ kind = memory, memory-limit = {MemoryPlan.AvailableBytes / 2 / cluster.Members.Length} }}"
                 : $"storage {{ kind = disk, data-dir = {Hocon.Quote(Path.Combine(directory, "node-{node}"))} }}"
         );
         return

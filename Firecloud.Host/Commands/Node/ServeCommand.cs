@@ -60,6 +60,7 @@ internal static class ServeCommand
     private static Task<int> RunAsync(Config config, NodeSettings settings, ConfigSource? source)
     {
         var name = settings.Join is null ? $"Node {settings.Self}" : $"The spare {settings.Address}";
+        settings.Memory.LimitHeap();
         return NodeHost.RunAsync(name, settings, builder =>
         {
             builder.Services.AddSingleton(config).AddSingleton(settings);

@@ -9,6 +9,7 @@ using Akka.Event;
 using Firecloud.Actors.Access;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Common.Runtime;
 using Firecloud.Common.Timing;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.PubSub;
@@ -66,11 +67,11 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
         {
             Log.Warning(
                 "F304 The Redis protocol server is limited to {MaxClients} clients instead of the configured {ConfiguredMaxClients} (firecloud.resp.max-clients), because of the open-file limit of this process ({OpenFileLimit}) or its available memory ({AvailableBytes} bytes). "
-                    + "Raise the limit (ulimit -n, or LimitNOFILE in systemd), provide 128 KiB of memory per client, or lower max-clients",
+                    + "Raise the limit (ulimit -n, or LimitNOFILE in systemd), provide 2 GiB of memory for each 10,000 clients, or lower max-clients",
                 limits.Clients,
                 settings.MaxClients,
                 OpenFiles.GetLimit(),
-                GC.GetGCMemoryInfo().TotalAvailableMemoryBytes
+                MemoryPlan.AvailableBytes
             );
         }
         MaxClients = limits.Clients;
@@ -135,9 +136,8 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             OpenFiles.GetLimit(),
             OpenFiles.CountOpen() + OpenFiles.StoreLimit + ConnectionQuota.MaxHttpConnections
         );
-        var memoryBytes = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
-        var clients = Math.Min(quota.Clients, ClientOverhead.GetMaxClients(memoryBytes));
-        var unauthenticated = Math.Min(quota.Unauthenticated, ClientOverhead.GetMaxUnauthenticated(memoryBytes));
+        var clients = Math.Min(quota.Clients, ClientOverhead.GetMaxClients(settings.ConnectionBytes));
+        var unauthenticated = Math.Min(quota.Unauthenticated, ClientOverhead.GetMaxUnauthenticated(settings.ConnectionBytes));
         return new ConnectionQuota(clients, unauthenticated, Math.Min(quota.Total, clients + unauthenticated), quota.Closing);
     }
 

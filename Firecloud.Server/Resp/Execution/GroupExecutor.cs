@@ -17,9 +17,6 @@ namespace Firecloud.Server.Resp.Execution;
 /// <param name="server">The server whose node executes the operations.</param>
 internal sealed class GroupExecutor(ServerContext server)
 {
-    private const long BasePageCacheBytes = 64 << 20;
-    private const int MaxGuessCacheBytes = 256 << 20;
-
     private static readonly TimeSpan RenewalInterval = TimeSpan.FromMilliseconds(CommandGroup.RenewalIntervalMs);
 
     private readonly ConcurrentDictionary<string, GroupQueue> _queuesByUser = new(StringComparer.Ordinal);
@@ -32,10 +29,8 @@ internal sealed class GroupExecutor(ServerContext server)
         () => server.Node.Cells.Placement.Map
     )
     {
-        Pages = new ClockCache<PageAddress, TreeNode>(
-            AvailableMemory.GetFraction(BasePageCacheBytes * AvailableMemory.CacheScale, divisor: 32)
-        ),
-        Guesses = new(new ClockCache<Key, Record>(AvailableMemory.GetFraction(MaxGuessCacheBytes, divisor: 256))),
+        Pages = new ClockCache<PageAddress, TreeNode>(server.Node.Settings.Memory.PageBytes),
+        Guesses = new(new ClockCache<Key, Record>(server.Node.Settings.Memory.GuessBytes)),
         GetGrowthBudgetBytes = () => server.Node.CellSpace.GrowthBudgetBytes,
     };
 

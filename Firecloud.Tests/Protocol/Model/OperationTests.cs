@@ -146,7 +146,7 @@ public class OperationTests
     [Fact]
     public void Operation_Decide_throws_when_the_operation_is_a_read()
     {
-        Assert.Throws<Firecloud.Protocol.Model.InvariantViolationException>(() => Operation.Get.Decide(RecordA));
+        Assert.Throws<InvariantViolationException>(() => Operation.Get.Decide(RecordA));
         Assert.True(Operation.Get.IsGet);
         Assert.False(Operation.Get.IsBlind || Operation.Get.DeletesKey || Operation.Increment(1).DeletesKey);
     }

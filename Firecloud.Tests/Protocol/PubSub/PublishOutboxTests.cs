@@ -12,7 +12,7 @@ public sealed class PublishOutboxTests
 {
     private const int BatchBytes = 1024;
 
-    private readonly PublishOutbox _outbox = new(self: 0, boot: 1, BatchBytes);
+    private readonly PublishOutbox _outbox = new(self: 0, boot: 1, BatchBytes, maxRetainedBytes: 16 << 20);
     private readonly List<string> _delivered = [];
     private PublishInbox _inbox = null!;
     private int _reportedLosses;

@@ -1,7 +1,7 @@
 using Akka.Configuration;
 using Akka.Remote;
 
-namespace Firecloud.Common.Runtime;
+namespace Firecloud.Transport.Remoting;
 
 /// <summary>Interprets the exceptions of an actor system that fails to start.</summary>
 internal static class StartFailure
