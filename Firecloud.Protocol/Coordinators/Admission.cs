@@ -151,7 +151,7 @@ internal sealed class Admission(Proposer proposer)
         var isHigher = requiredBallot > owner.HighestSeen;
         var highestBallot = isHigher ? requiredBallot : owner.HighestSeen;
         var isRemoteOwner = _context.Reachability.ShouldRedirect(
-            owner == _context.Log.Owner ? highestBallot : _context.Log.Owner.HighestSeen,
+            owner == _context.Log.Owner ? highestBallot : _context.Cell.HighestSeen,
             request
         );
         var raisesLocalBallot = owner.IsOwner ? isHigher : !isRemoteOwner;
@@ -166,7 +166,7 @@ internal sealed class Admission(Proposer proposer)
         || _context.NowMs - lastTakeoverMs >= MinTakeoverIntervalMs;
 
     // Taking a shard also takes the commit log, and with it all other shards.
-    private ShardOwner GetAffected(ShardOwner owner) => _context.Log.Owner.IsOwner ? owner : _context.Log.Owner;
+    private ShardOwner GetAffected(ShardOwner owner) => _context.Cell.IsOwner ? owner : _context.Log.Owner;
 
     private static bool CanForward(Request request) => (request.Mode & RequestMode.Forward) != 0;
 
@@ -177,7 +177,7 @@ internal sealed class Admission(Proposer proposer)
     {
         var request = origin.Request;
         var gateway = origin.Gateway;
-        if (!owner.IsOwner && _context.Reachability.ShouldRedirect(_context.Log.Owner.HighestSeen, request))
+        if (!owner.IsOwner && _context.Reachability.ShouldRedirect(_context.Cell.HighestSeen, request))
         {
             // Redirect the client instead of forwarding its request. The shard owner trusts requests that a member forwards, so
             // it would not verify the ballot that the client supplied.
@@ -185,7 +185,7 @@ internal sealed class Admission(Proposer proposer)
                 origin,
                 CreateReply(request, ReplyStatus.Redirect) with
                 {
-                    Ballot = _context.Log.Owner.HighestSeen,
+                    Ballot = _context.Cell.HighestSeen,
                 }
             );
             return;
@@ -201,7 +201,7 @@ internal sealed class Admission(Proposer proposer)
         }
         if (isUntrustedTakeover)
             _lastTakeoverMs[(GetAffected(owner), false)] = _context.NowMs;
-        owner.BecomeOwner();
+        _context.Cell.Take(owner);
         _verifications.Add(
             new BallotVerification(origin, owner, requestedBallot, owner.HighestSeen, _context.Calls.StartConfirm(owner))
         );

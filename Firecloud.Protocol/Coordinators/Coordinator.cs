@@ -163,7 +163,7 @@ internal sealed class Coordinator
         _configuration = configuration;
         _view = default;
         _pulls.OnEpochChanged();
-        Proposer.StepDownAll();
+        _context.Cell.StepDown();
         _admission.CompleteVerifications();
         Proposer = Proposer.CreateForNextEpoch(configuration);
         _context = Proposer.Context;
@@ -199,7 +199,7 @@ internal sealed class Coordinator
         _isStopping = true;
         if (Gateway.HasPendingWrites || HasClientRequests || Proposer.HasUndecidedWrites)
             return null;
-        Proposer.StepDownAll();
+        _context.Cell.StepDown();
         var shards = Enumerable.Range(0, _configuration.Shards);
         return new AnnouncementBatch(
             _self,
@@ -217,9 +217,9 @@ internal sealed class Coordinator
     /// <returns>True if the message was handled, or false if a coordinator does not handle its type.</returns>
     public bool TryHandle(object message, ReplyTarget replyTo = default, Requester from = default)
     {
-        var before = _context.Log.Owner.HighestSeen;
+        var before = _context.Cell.HighestSeen;
         var isHandled = Dispatch(message, replyTo, from);
-        var after = _context.Log.Owner.HighestSeen;
+        var after = _context.Cell.HighestSeen;
         if (after != before)
             EndWarmUp(after.Node);
         return isHandled;
@@ -317,7 +317,7 @@ internal sealed class Coordinator
         {
             Gateway.OnAnnouncement(batch.From, announcement);
             Proposer.ObserveBallot(announcement.Shard, announcement.Ballot);
-            if (!_context.Log.Owner.IsOwner)
+            if (!_context.Cell.IsOwner)
                 _context.Node.History.EarlierOwners.OnAnnouncement(announcement, _context.NowMs);
         }
     }
@@ -409,9 +409,9 @@ internal sealed class Coordinator
         _limits.Gateway.Pacer?.NowMs = nowMs;
         if (nowMs > _lastInputMs && nowMs - _lastInputMs > _limits.TickMs + (PauseThresholdMs * Gateway.TimeoutMultiplier))
         {
-            if (_context.Log.Owner.IsOwner)
+            if (_context.Cell.IsOwner)
                 _context.Node.History.EarlierOwners.OnResumedAsOwner(nowMs);
-            Proposer.StepDownAll();
+            _context.Cell.StepDown();
         }
         _context.Node.NowMs = nowMs;
         _lastInputMs = nowMs;

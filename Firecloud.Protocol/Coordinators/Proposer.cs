@@ -71,7 +71,7 @@ internal sealed class Proposer
 
     /// <summary>Gets a value indicating whether a quorum responds, but the holder of the highest ballot does not.</summary>
     public bool MustReplaceOwner =>
-        Context.Log.Owner.HighestSeen is { IsNone: false } ballot
+        Context.Cell.HighestSeen is { IsNone: false } ballot
         && !Reachability.Responding.Contains(ballot.Node)
         && Reachability.HasQuorum;
 
@@ -93,7 +93,7 @@ internal sealed class Proposer
         Calls.HedgedReads.Window.Clear();
         if (!Reachability.HasQuorum)
             OnQuorumLost();
-        else if (Reachability.IsDemoted && Context.Log.Owner.IsOwner)
+        else if (Reachability.IsDemoted && Context.Cell.IsOwner)
             Context.HandOvers.Release(claimants: [], successor: Ballot.None);
         Calls.HedgedReads.Hedge();
         if (reconnected.IsEmpty)
@@ -137,7 +137,7 @@ internal sealed class Proposer
             return;
         // If this node no longer owns the commit log, redirect the client instead of taking ownership back. The retry then passes
         // admission control, which limits how often a client can trigger an ownership change.
-        if (Context.Log.Owner.IsOwner)
+        if (Context.Cell.IsOwner)
             Submit(request, origin);
         else
             Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.Redirect));
@@ -166,9 +166,6 @@ internal sealed class Proposer
     public void RequestResend(Request request, IRequestOrigin origin) =>
         Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.BallotMismatch));
 
-    /// <summary>Gives up the ownership of every shard. The next request for a shard then requires a higher ballot.</summary>
-    public void StepDownAll() => Context.Log.Owner.StepDown();
-
     /// <summary>Submits the requests whose shards have been handed over. Call this method after each batch of inputs.</summary>
     public void ResumeHeldRequests()
     {
@@ -184,7 +181,7 @@ internal sealed class Proposer
     /// <returns>The new proposer, which inherits the unsent replies of this proposer.</returns>
     public Proposer CreateForNextEpoch(Configuration configuration)
     {
-        StepDownAll();
+        Context.Cell.StepDown();
         foreach (var read in Calls.PendingReads)
             AbortRead(read, ReplyStatus.BallotMismatch); // This status makes the gateway resend the request immediately.
         foreach (var (request, origin) in Context.HandOvers.Held)
@@ -376,7 +373,7 @@ internal sealed class Proposer
         _ownerFailedMs ??= Context.NowMs;
         var isDue = Context.NowMs - _ownerFailedMs >= Context.Limits.TakeoverDelayMs;
         if (isDue && ShouldHandleMaintenance(LogSlots.Keys[0], out var owner))
-            owner.BecomeOwner();
+            Context.Cell.Take(owner);
     }
 
     private void OnResponse(int from, CrashVector crashVector, in ReplicaResponseItem item)
@@ -550,7 +547,8 @@ internal sealed class Proposer
 
     private void OnQuorumLost()
     {
-        Context.Log.Owner.OnQuorumLost();
+        // Keeping the ballots would risk partially accepted writes, because the cell may have another owner when the quorum returns.
+        Context.Cell.StepDown(ReplyStatus.NoQuorum);
         foreach (var read in Calls.PendingReads)
             AbortRead(read, ReplyStatus.NoQuorum);
     }

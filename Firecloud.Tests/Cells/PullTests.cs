@@ -139,7 +139,7 @@ public sealed class PullTests
             Submit(number, Make.Put(Value));
         Assert.Equal(ReplyStatus.Busy, _target.ReplyTo(20)?.Status);
 
-        _target.Proposer.StepDownAll();
+        _target.Proposer.Context.Cell.StepDown();
         CompletePull();
 
         Assert.Equal(0, _target.Proposer.Context.Calls.Bytes);

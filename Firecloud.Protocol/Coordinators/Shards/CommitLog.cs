@@ -34,12 +34,10 @@ internal sealed class CommitLog(ProposerContext context)
     /// <summary>Gets the state of the shard that contains the log slots. Its ballot is the log ballot.</summary>
     public ShardOwner Owner => field ??= context.GetOwner(LogSlots.Shard);
 
-    public Takeover Takeover => field ??= new Takeover(context, this);
-
     public Placement Placement { get; } = context.Configuration.Placement;
 
     /// <summary>Gets a value indicating whether <see cref="Advance"/> will have no work until the next request.</summary>
-    public bool IsIdle => Takeover.IsIdle && !HasUnlogged && IsEmpty;
+    public bool IsIdle => context.Cell.IsIdle && !HasUnlogged && IsEmpty;
 
     public bool IsLoaded => _slots.TrueForAll(slot => slot.IsLoaded);
 
@@ -54,6 +52,9 @@ internal sealed class CommitLog(ProposerContext context)
     private bool HasWaiting => _waiting.Count + _waitingLarge.Count > 0;
 
     private bool HasUnlogged => HasWaiting || _settling.Count > 0;
+
+    /// <inheritdoc cref="CellOwner.Take"/>
+    public void Take(ShardOwner shard) => context.Cell.Take(shard);
 
     public ShardOwner GetOwner(Key key) => context.GetOwner(key.Shard(context.Configuration.Shards));
 
@@ -117,7 +118,7 @@ internal sealed class CommitLog(ProposerContext context)
             if (slot.Advance(context.NowMs))
                 Complete(slot);
         }
-        Takeover.Advance();
+        context.Cell.Advance();
         for (var count = _settling.Count; count > 0; count--)
             Enqueue(_settling.Dequeue());
         while (_waitingLarge.Count > 0 && FindFreeSlot() is not null && _slots[0].IsFree)

@@ -56,7 +56,7 @@ internal sealed class DeferredReplyQueue(ProposerContext context)
     /// </summary>
     public void Flush()
     {
-        if (_unconfirmed.Count > 0 && context.Log.Owner.IsOwner)
+        if (_unconfirmed.Count > 0 && context.Cell.IsOwner)
             context.Calls.StartConfirm(context.Log.Owner).DeferredReplies = [.. _unconfirmed];
         _unconfirmed.Clear();
     }

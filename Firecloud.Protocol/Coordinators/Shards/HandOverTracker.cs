@@ -131,7 +131,7 @@ internal sealed class HandOverTracker(ProposerContext context)
         {
             // Observe the successor's ballot first, so that the requests that have written nothing are redirected to it.
             LogOwner.ObserveBallot(handOver.Successor);
-            LogOwner.StepDown();
+            context.Cell.StepDown();
             foreach (var claimant in handOver.Claimants)
                 _outbox[claimant] = GetOutgoing(claimant) with { HasReleased = true };
             handOver.Claimants = [];

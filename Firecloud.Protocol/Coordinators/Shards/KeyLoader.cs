@@ -85,7 +85,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         {
             // A newer owner wrote this record, so this node has lost the shard. Step down and redirect the waiting requests.
             owner.ObserveBallot(newestVersion.Ballot);
-            owner.StepDown();
+            context.Cell.Release(owner);
             return;
         }
         if (!rules.KeyCache.IsPrepareObsolete(state.Latest))

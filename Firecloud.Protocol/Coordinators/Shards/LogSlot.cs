@@ -52,7 +52,7 @@ internal sealed class LogSlot(CommitLog log, KeyState state)
             _unstored.Dequeue();
         // The slot stays occupied until a lost shard has replayed its writes, so do not wait for a request to take the shard.
         if (_unstored.TryPeek(out var blocking) && log.Placement.Opens(blocking.Owner.Shard))
-            log.Takeover.Start(blocking.Owner);
+            log.Take(blocking.Owner);
         if (_call is null || state.ChosenUpTo < _call.Record.Version)
             return false;
         if (!_hasWrites || Commits.Count > 0)

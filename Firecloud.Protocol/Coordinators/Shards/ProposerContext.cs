@@ -39,6 +39,7 @@ internal sealed class ProposerContext
         Reserve = new ReserveGuard(this);
         _shards = new ShardOwner?[configuration.Shards];
         Log = new CommitLog(this);
+        Cell = new CellOwner(this, Log);
         DeferredReplies = new DeferredReplyQueue(this);
         Agreement = new AgreementCheck(this);
         HandOvers = new HandOverTracker(this);
@@ -105,6 +106,8 @@ internal sealed class ProposerContext
     public ContendedKeys ContendedKeys { get; }
 
     public CommitLog Log { get; }
+
+    public CellOwner Cell { get; }
 
     public IEnumerable<ShardOwner> OwnedShards => _shards.OfType<ShardOwner>().Where(shard => shard.IsOwner);
 

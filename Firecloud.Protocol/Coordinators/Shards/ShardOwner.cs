@@ -12,7 +12,7 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 
-/// <summary>Executes the requests for one shard on one coordinator, taking ownership of the shard when necessary.</summary>
+/// <summary>Executes the requests for one shard. <see cref="CellOwner"/> decides when the coordinator owns it.</summary>
 internal sealed class ShardOwner(ProposerContext context, int shard)
 {
     private readonly ShardKeys _keys = new(context.Cache, context.Rules);
@@ -108,17 +108,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             return;
         }
         ObserveBallot(minBallot);
-        if (!IsOwner && context.Reachability.ShouldRedirect(context.Log.Owner.HighestSeen, request))
-        {
-            context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.Redirect));
+        if (!context.Cell.TryAdmit(this, request, origin))
             return;
-        }
-        if (!IsOwner && context.HandOvers.TryClaim())
-        {
-            context.HandOvers.Hold(request, origin);
-            return;
-        }
-        BecomeOwner();
         var isReordered = _reorderedAttempts.Contains(request.Id);
         var isFirstAttempt = context.Rules.AtMostOnce.IsFirstAttempt(request, Ballot, isReordered);
         var expectsOtherBallot = request.Attempt == 1 && !isFirstAttempt && !isReordered;
@@ -159,7 +150,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 
     /// <summary>Returns the ballot to report for a request that was not executed. A redirect follows that ballot.</summary>
     public Ballot GetBallotFor(ReplyStatus status) =>
-        status == ReplyStatus.Redirect ? context.Log.Owner.HighestSeen : HighestSeen;
+        status == ReplyStatus.Redirect ? context.Cell.HighestSeen : HighestSeen;
 
     /// <summary>Returns the state of a key if its record is cached, and otherwise null.</summary>
     public KeyState? FindLoaded(Key key) => _keys.Find(key) is { Latest: not null, PendingPrepare: null } state ? state : null;
@@ -179,21 +170,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         _ballot.Observe(ballot);
         if (Ballot < HighestSeen)
-            StepDown();
+            context.Cell.Release(this);
     }
 
-    /// <summary>
-    /// Gives up the ownership of the shard. Requests that have written nothing are redirected. For each in-flight write, the
-    /// gateway is notified that the write may or may not have been applied.
-    /// </summary>
-    /// <param name="unsentStatus">The status for the requests that have written nothing.</param>
-    public void StepDown(ReplyStatus unsentStatus = ReplyStatus.Redirect)
-    {
-        if (IsOwner)
-            context.Log.Takeover.End(this, unsentStatus);
-    }
-
-    /// <summary>Performs the part of <see cref="StepDown"/> that concerns only this shard.</summary>
+    /// <summary>Drops the ballot, the cached keys and the requests in flight. Only <see cref="CellOwner"/> calls this.</summary>
     public void ReleaseBallot(ReplyStatus unsentStatus)
     {
         Invariant.That(IsOwner);
@@ -208,13 +188,6 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         _keys.Clear();
         _reorderedAttempts.Clear();
     }
-
-    /// <summary>
-    /// Steps down because no quorum is responsive. Requests that have written nothing are refused, and the gateways of in-flight
-    /// writes are notified so that they retry immediately. Keeping the ballot would risk partially accepted writes, because
-    /// another node may own the shard by the time the quorum returns.
-    /// </summary>
-    public void OnQuorumLost() => StepDown(ReplyStatus.NoQuorum);
 
     /// <inheritdoc cref="ShardBallot.IsFromEarlierCell"/>
     public bool IsFromEarlierCell(Ballot ballot) => _ballot.IsFromEarlierCell(ballot);
@@ -294,7 +267,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <returns>The state of the key, or null if the request was ignored.</returns>
     public KeyState? Refresh(Key key)
     {
-        BecomeOwner();
+        context.Cell.Take(this);
         if (!IsOpen)
             return null;
         var state = _keys.GetOrAdd(key);
@@ -315,7 +288,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <returns>The state of the key, or null if the request was ignored.</returns>
     public KeyState? Expire(Key key)
     {
-        BecomeOwner();
+        context.Cell.Take(this);
         if (!IsOpen)
             return null;
         var state = _keys.GetOrAdd(key);
@@ -344,13 +317,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         return isNewest;
     }
 
-    /// <summary>
-    /// Takes ownership of the shard under a ballot higher than any seen so far. Does nothing if this coordinator is already the
-    /// owner.
-    /// </summary>
-    public void BecomeOwner() => context.Log.Takeover.Start(this);
-
-    /// <summary>Performs the part of <see cref="BecomeOwner"/> that concerns only this shard.</summary>
+    /// <summary>Takes a ballot above all that have been seen. Only <see cref="CellOwner"/> calls this.</summary>
     public void AcquireBallot()
     {
         Invariant.That(_keys.Count == 0);
@@ -376,11 +343,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (IsOwner || context.Limits.ReclaimAfterGets == 0)
             return;
         ObserveBallot(version.Ballot); // This node may have missed the announcement of that ballot.
-        var countsTowardsReclaim = !isLarge && context.Reachability.CanReclaim(context.Log.Owner.HighestSeen);
+        var countsTowardsReclaim = !isLarge && context.Reachability.CanReclaim(context.Cell.HighestSeen);
         _consecutiveReads = countsTowardsReclaim ? _consecutiveReads + 1 : 0;
         if (_consecutiveReads < context.Limits.ReclaimAfterGets)
             return;
-        BecomeOwner();
+        context.Cell.Take(this);
         _reclaimCall = context.Calls.StartConfirm(this);
     }
 

@@ -96,7 +96,7 @@ public sealed class DistributedLockQueueTests
     [Fact]
     public void Owner_that_steps_down_responds_to_all_callers()
     {
-        _owner.Proposer.StepDownAll();
+        _owner.Proposer.Context.Cell.StepDown();
         _owner.Flush();
         Assert.Equal(["failed", "failed"], [GetState("a"), GetState("b")]);
     }

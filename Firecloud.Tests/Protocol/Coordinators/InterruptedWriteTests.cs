@@ -148,7 +148,7 @@ public sealed class InterruptedWriteTests
         var request = agreement.TakeRequest()!;
         if (changesBallot)
         {
-            owner.Proposer.StepDownAll();
+            owner.Proposer.Context.Cell.StepDown();
             owner.BecomeOwner();
         }
         agreement.OnResponse(new AgreementResponse(request.Id));

@@ -28,7 +28,7 @@ public class MemoryBoundsTests
         _owner.Flush();
         Assert.InRange(_owner.Proposer.Context.Cache.Bytes, MemoryLimit / 8, MemoryLimit / 4);
         Assert.InRange(_owner.CachedKeyCount, 10, 25);
-        _owner.Proposer.StepDownAll();
+        _owner.Proposer.Context.Cell.StepDown();
         Assert.Equal(0, _owner.Proposer.Context.Cache.Bytes);
     }
 

@@ -326,7 +326,7 @@ public class OwnerBoundsTests
     {
         var owner = new OwnerHarness().BecomeOwner();
         owner.Submit(1, Make.Put("v"));
-        owner.Proposer.StepDownAll();
+        owner.Proposer.Context.Cell.StepDown();
         owner.Flush();
         Assert.Equal((ReplyStatus.Deposed, 0), (owner.ReplyTo(1)!.Status, owner.Proposer.OwnedShardCount));
         var before = owner.Ballot;

@@ -248,7 +248,7 @@ public sealed class OwnerLockTests
         _owner.Run(1, Lock(Holder, isSpeculative));
         _owner.Run(2, Make.Put("v"));
 
-        _owner.Proposer.StepDownAll();
+        _owner.Proposer.Context.Cell.StepDown();
         _owner.Flush();
 
         Assert.Equal(ReplyStatus.Redirect, _owner.ReplyTo(2)!.Status);

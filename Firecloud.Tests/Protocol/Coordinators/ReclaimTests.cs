@@ -32,7 +32,7 @@ public class ReclaimTests
     {
         var node = CreateRestartedNode(self: 0, lastOwner: 0);
         Assert.Equal(ReclaimSequence, RunFourGets(node));
-        node.Proposer.StepDownAll();
+        node.Proposer.Context.Cell.StepDown();
         Assert.Equal(ReclaimSequence, RunFourGets(node));
     }
 
