@@ -21,7 +21,7 @@ internal sealed class BackupRights(int shards, long nowUnixMs)
     /// <returns>Null if the operation is allowed.</returns>
     public string? GetDenial(Key key, Operation operation)
     {
-        var isPlain = operation is { RequiresAdmin: false, Step: null, AtomicReadKeys: null, ValueKind: ValueKind.String };
+        var isPlain = operation is not AtomicReadOperation and { RequiresAdmin: false, Step: null, ValueKind: ValueKind.String };
         var isAllowed = isPlain && (key == LastBackup.Key ? IsTimeAccess(operation) : IsListAccess(key, operation));
         return isAllowed
             ? null

@@ -113,7 +113,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     {
         if (Principal.Prefixes.Count == 0)
             return null;
-        foreach (var key in request.Operation.AtomicReadKeys ?? [])
+        foreach (var key in (request.Operation as AtomicReadOperation)?.Keys ?? [])
         {
             if (!Principal.CanSeeKey(DatabaseKeys.ToName(key.Bytes)))
                 return key.Bytes;
@@ -159,7 +159,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
 
     private static AccessLevel GetRequiredLevel(Request request) =>
         request.Operation.RequiresAdmin || request.Key == LastBackup.Key ? AccessLevel.Admin
-        : request.Operation is { IsRead: true, SettlesKey: false } && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
+        : request.Operation is { IsRead: true } and not CheckOperation { SettlesKey: true } && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
         : TransactionKeys.IsBackupList(request.Key) ? AccessLevel.Admin
         : AccessLevel.Write;
 

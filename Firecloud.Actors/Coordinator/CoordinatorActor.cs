@@ -279,7 +279,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private void RecordUse(Key key, Operation operation)
     {
-        foreach (var used in operation.AtomicReadKeys ?? new ReadOnlySpan<Key>(in key))
+        foreach (var used in (operation as AtomicReadOperation)?.Keys ?? new ReadOnlySpan<Key>(in key))
             _node.Recency?.OnRequest(used, _lastActivityMs);
     }
 

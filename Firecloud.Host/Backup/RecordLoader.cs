@@ -37,7 +37,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
     private ClusterView? _cluster;
 
     /// <summary>
-    /// Gets a value indicating whether a single cell is being restored, in which case puts set <see cref="Operation.IsRestore"/>.
+    /// Gets a value indicating whether a single cell is being restored, in which case puts set <see cref="Operation.Restore"/>.
     /// </summary>
     public bool RestoresCell { get; init; }
 
@@ -351,8 +351,7 @@ internal sealed class RecordLoader(FirecloudClient client, ProgressStep step, Ca
         put with
         {
             IsBulk = put.ExpectedVersion.IsNone, // The wire format cannot mark the update of a version.
-            IsRestore = RestoresCell,
-            ExpectedVersion = RestoresCell ? record.Version : put.ExpectedVersion,
+            Restore = RestoresCell ? new RestoredValue(record.Version) : null,
         };
 
     // Wraps the commit of a B-tree root as a put, so that the bulk writer orders, throttles and retries it like any other write.

@@ -146,15 +146,14 @@ internal sealed class Proposer
     /// <summary>Returns true if this cell's role for the key's shard allows it to execute the request.</summary>
     public bool IsForThisCell(Request request)
     {
-        var isPull = request.Operation.Kind == OperationKind.Pull;
         var placement = Configuration.Placement;
-        if (request.Operation.IsRestore)
+        if (request.Operation.Restore is not null)
             return placement.AcceptsRestore(request.Key.Shard(Configuration.Shards));
         if (!placement.HasOtherCells)
-            return !isPull;
+            return request.Operation is not PullOperation;
         var shard = request.Key.Shard(Configuration.Shards);
-        return isPull
-            ? Rules.Moves.ServesPull(placement, shard, (uint)request.Operation.Delta)
+        return request.Operation is PullOperation pull
+            ? Rules.Moves.ServesPull(placement, shard, pull.MoveEpoch)
             : Rules.Moves.Serves(placement, request.Key, shard);
     }
 
@@ -323,7 +322,7 @@ internal sealed class Proposer
         var moved = NotExecuted(request, shard, ReplyStatus.Moved);
         var isElsewhere = placement.Map.IsComplete && placement.Map.Shards[shard].Cell != placement.Cell;
         var reason = placement.SuspensionReason
-            ?? (request.Operation.IsRestore ? $"Cell {placement.Cell} is not being restored." : null);
+            ?? (request.Operation.Restore is not null ? $"Cell {placement.Cell} is not being restored." : null);
         var canRedirect = isElsewhere && request.Operation.Kind != OperationKind.Pull;
         if (reason is null || canRedirect)
             return moved;

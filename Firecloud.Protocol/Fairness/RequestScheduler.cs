@@ -237,7 +237,7 @@ internal sealed class RequestScheduler<T>(
     {
         var operation = request.Operation;
         var bytes = operation.SizeInBytes + request.Key.Length;
-        if (operation.AtomicReadKeys is { } keys)
+        if (operation is AtomicReadOperation { Keys: var keys })
         {
             bytes += largeValues is null ? 0 : Math.Min(keys.Sum(key => (long)largeValues.Get(key)), AtomicRead.MaxBytes);
         }

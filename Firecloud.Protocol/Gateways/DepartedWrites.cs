@@ -30,7 +30,7 @@ internal static class DepartedWrites
     /// <summary>Returns the arrival of a request that writes or settles a key, or null if it does neither.</summary>
     public static WriteArrival? CreateArrival(PendingRequest pending, long nowMs)
     {
-        var mayWrite = !pending.Operation.IsRead || pending.Operation.SettlesKey;
+        var mayWrite = !pending.Operation.IsRead || pending.Operation is CheckOperation { SettlesKey: true };
         if (!mayWrite || pending.Flow.Client is not { ArrivedUs: > 0 and var arrivedUs })
             return null;
         var (departureUs, by) = GetCheck(pending, nowMs) ?? (0, OvertakenBy.AnyWrite);

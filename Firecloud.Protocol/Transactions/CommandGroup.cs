@@ -119,7 +119,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     /// <see cref="NeedsRenewals"/>. Its results do not matter. This method is thread-safe.
     /// </summary>
     public Phase CreateRenewal() =>
-        new(Array.ConvertAll(_locksToRenew, held => (held.Key, TransactionStep.CreateCheck(held.Version))), timeoutMs)
+        new(Array.ConvertAll(_locksToRenew, held => (held.Key, new CheckOperation(held.Version))), timeoutMs)
         {
             IsUrgent = true,
         };
@@ -238,7 +238,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         if (Workspace.NeedsLock)
             yield break;
         var operation = key.Changes.CommitOperation
-            ?? TransactionStep.CreateCheck(key.Read.Chosen, key.MustSettle(context.Rules));
+            ?? new CheckOperation(key.Read.Chosen, key.MustSettle(context.Rules));
         var commit = new Phase([(key.Key, operation)], timeoutMs) { Filter = Workspace.Filter, IsCommit = true };
         yield return commit;
         if (commit.Results[0] is { Kind: ResultKind.Done, Outcome: not Outcome.Applied })

@@ -293,23 +293,23 @@ internal static class GatewayCodec
                 | (operation.Update is { ReturnsNew: true } ? ReturnsNew : 0)
                 | (operation.IsBulk ? IsBulk : 0)
                 | (operation.Step is { IsSpeculative: true } ? IsSpeculative : 0)
-                | (operation.SettlesKey ? SettlesKey : 0)
+                | (operation is CheckOperation { SettlesKey: true } ? SettlesKey : 0)
                 | (operation.ExpiresFromNow ? ExpiresFromNow : 0)
                 | (operation.IsLease ? IsLease : 0)
                 | (operation.Update is { RequiresString: true } ? RequiresString : 0)
                 | (operation is { Kind: OperationKind.Increment, ExpiresAt: not 0 } ? HasInitialExpiry : 0)
                 | (operation.FreesSpace ? FreesSpace : 0)
-                | (operation.IsRestore ? IsForLostCell : 0)
+                | (operation.Restore is null ? 0 : IsForLostCell)
             )
         );
-        writer.WriteOptionalBytes(operation.AtomicReadKeys is { } keys ? AtomicReadCodec.EncodeKeys(keys) : operation.Value);
+        writer.WriteOptionalBytes(operation is AtomicReadOperation read ? AtomicReadCodec.EncodeKeys(read.Keys) : operation.Value);
         switch (operation.Kind)
         {
             case OperationKind.Put:
                 writer.WriteSigned(operation.ExpiresAt);
                 WriteResumedDuration(writer, operation);
-                if (operation.IsRestore)
-                    writer.WriteVersionOfAnyMember(operation.ExpectedVersion);
+                if (operation.Restore is { } restore)
+                    writer.WriteVersionOfAnyMember(restore.Version);
                 break;
             case OperationKind.CompareAndSet:
                 writer.WriteOptionalBytes(operation.Expected);
@@ -326,7 +326,7 @@ internal static class GatewayCodec
                 Write(writer, operation, operation.Update!);
                 break;
             case OperationKind.Pull:
-                writer.WriteVarint((ulong)operation.Delta);
+                writer.WriteVarint(((PullOperation)operation).MoveEpoch);
                 break;
             case >= OperationKind.Lock:
                 TransactionCodec.Write(writer, operation);
@@ -426,12 +426,8 @@ internal static class GatewayCodec
         validationError = null;
         var operation =
             kind == OperationKind.Update ? ReadUpdate(ref reader, flags, value, out validationError)
-            : kind == OperationKind.Get && value is not null
-                ? Operation.Get with
-                {
-                    AtomicReadKeys = AtomicReadCodec.DecodeKeys(key, value, ref reader),
-                }
-            : kind == OperationKind.Pull ? Operation.Pull(reader.ReadEpoch())
+            : kind == OperationKind.Get && value is not null ? new AtomicReadOperation(AtomicReadCodec.DecodeKeys(key, value, ref reader))
+            : kind == OperationKind.Pull ? new PullOperation(reader.ReadEpoch())
             : kind == OperationKind.Check ? TransactionCodec.ReadCheck(ref reader, (flags & SettlesKey) != 0)
             : kind is >= OperationKind.Lock and <= OperationKind.Finish
                 ? TransactionCodec.Read(ref reader, kind, (flags & IsSpeculative) != 0, value, out validationError)
@@ -444,7 +440,7 @@ internal static class GatewayCodec
         if ((flags & IsForLostCell) == 0)
             return operation;
         if (kind == OperationKind.Put && reader.TryReadVersion(out var saved, allowsAnyMember: true))
-            return operation with { IsRestore = true, ExpectedVersion = saved };
+            return operation with { Restore = new RestoredValue(saved) };
         validationError = $"The operation flags {flags} are not supported by this node. The client may be a newer version.";
         return operation;
     }

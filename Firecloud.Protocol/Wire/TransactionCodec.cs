@@ -12,7 +12,7 @@ internal static class TransactionCodec
         switch (operation.Kind, operation.Step)
         {
             case (OperationKind.Check, _):
-                writer.WriteVersion(operation.ExpectedVersion);
+                writer.WriteVersion(((CheckOperation)operation).ReadVersion);
                 break;
             case (OperationKind.Finish, { } finish):
                 finish.Id.Write(writer);
@@ -49,7 +49,7 @@ internal static class TransactionCodec
     }
 
     public static Operation ReadCheck(ref ByteReader reader, bool settlesKey) =>
-        TransactionStep.CreateCheck(reader.TryReadVersion(out var version) ? version : default, settlesKey);
+        new CheckOperation(reader.TryReadVersion(out var version) ? version : default, settlesKey);
 
     private static Operation ReadFinish(ref ByteReader reader, byte[]? value)
     {

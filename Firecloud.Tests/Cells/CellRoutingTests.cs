@@ -327,7 +327,7 @@ public sealed class CellRoutingTests
         return sent;
     }
 
-    private sealed class PullFromCellZero() : PendingRequest(MovedKey, Operation.Pull(5), 5000)
+    private sealed class PullFromCellZero() : PendingRequest(MovedKey, new PullOperation(5), 5000)
     {
         internal override int? Cell => 0;
 

@@ -25,7 +25,7 @@ public sealed class MoveProgressTests
     public void Quorum_read_is_retransmitted_at_growing_intervals()
     {
         var source = new OwnerHarness(new ReplicaSet(Source));
-        source.Submit(1, Operation.Pull(5), MovedKey);
+        source.Submit(1, new PullOperation(5), MovedKey);
 
         for (var now = 0; now <= 7 * OwnerHarness.Limits.RetransmitAfterMs; now += TickMs)
             source.Proposer.OnTick(now);

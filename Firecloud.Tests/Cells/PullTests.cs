@@ -94,10 +94,10 @@ public sealed class PullTests
         [
             (_source, Operation.Get),
             (_source, Make.Put("v")),
-            (_source, Operation.Pull(4)),
-            (CreateOwner(CreateMap(), cell: 0), Operation.Pull(0)),
-            (CreateOwner(CreateSealedMap().Release(source: 0), cell: 0), Operation.Pull(5)),
-            (new OwnerHarness(), Operation.Pull(5)),
+            (_source, new PullOperation(4)),
+            (CreateOwner(CreateMap(), cell: 0), new PullOperation(0)),
+            (CreateOwner(CreateSealedMap().Release(source: 0), cell: 0), new PullOperation(5)),
+            (new OwnerHarness(), new PullOperation(5)),
         ];
 
         Assert.All(rejected, each =>
@@ -206,7 +206,7 @@ public sealed class PullTests
     [Fact]
     public void Pull_and_Restore_operations_require_the_members_secret()
     {
-        Operation[] operations = [Operation.Pull(5), Restore(1)];
+        Operation[] operations = [new PullOperation(5), Restore(1)];
         foreach (var request in operations.Select(operation => Make.Request(1, operation)))
         {
             Assert.NotNull(new Caller(new Principal("user", AccessLevel.Write, []), default).GetDenial(request));
@@ -265,8 +265,7 @@ public sealed class PullTests
     private static Operation Restore(uint savedEpoch) =>
         Make.Put("saved") with
         {
-            IsRestore = true,
-            ExpectedVersion = CreateVersion(savedEpoch),
+            Restore = new(CreateVersion(savedEpoch)),
         };
 
     private static OwnerHarness CreateOwner(ClusterMap map, int cell) =>

@@ -178,12 +178,12 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
             TransactionStep.CreateLock(held, 1),
             TransactionStep.CreateFinish(held.Id, null),
             TransactionStep.CreatePeek(1),
-            TransactionStep.CreateCheck(default),
+            new CheckOperation(default),
         ];
         foreach (var step in steps)
             await AssertDeniedAsync(() => App.CallAsync("private", step, r => r, default), "prefixes of user app");
         await AssertDeniedAsync(() => fixture.Reader.CallAsync("shared", steps[0], r => r, default), "may only read");
-        var settlement = TransactionStep.CreateCheck(default, settlesKey: true);
+        var settlement = new CheckOperation(default, settlesKey: true);
         await AssertDeniedAsync(() => fixture.Reader.CallAsync("shared", settlement, r => r, default), "may only read");
     }
 

@@ -51,7 +51,7 @@ internal static class CellMessageSamples
                 new RequestBatch(
                     7,
                     1,
-                    [new Request(new RequestId(7, 2), new Key("k"), Operation.Pull(300), 1, default, default, 0)]
+                    [new Request(new RequestId(7, 2), new Key("k"), new PullOperation(300), 1, default, default, 0)]
                 ),
                 $"0103 {NoCluster} 0700000000000000 01 01 0700000000000000 02 01 00 00 00 016B 0C 00 00 AC02"
             ),

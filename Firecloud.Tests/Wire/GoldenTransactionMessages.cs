@@ -60,8 +60,8 @@ internal static class GoldenTransactionMessages
                 ),
                 $"{Replies} 01 070000000000000009 01 00 00 00 09 00 00 00 02 00000000 {Version} 02AA 00 1105"
             ),
-            ("check", Batch(TransactionStep.CreateCheck(version)), $"{Requests} 0A 00 00 {Version}"),
-            ("check: settle", Batch(TransactionStep.CreateCheck(version, settlesKey: true)), $"{Requests} 0A 04 00 {Version}"),
+            ("check", Batch(new CheckOperation(version)), $"{Requests} 0A 00 00 {Version}"),
+            ("check: settle", Batch(new CheckOperation(version, settlesKey: true)), $"{Requests} 0A 04 00 {Version}"),
             ("finish: unlock", Batch(TransactionStep.CreateFinish(id, null)), $"{Requests} 0B 00 00 {Id} 00 00"),
             ("finish: write a lease", Batch(TransactionStep.CreateFinish(id, write)), $"{Requests} 0B 00 02AA {Id} 01 1105"),
             (

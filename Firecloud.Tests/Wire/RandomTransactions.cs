@@ -28,7 +28,7 @@ internal static class RandomTransactions
                 random.Next(2) == 0
             ),
             1 => TransactionStep.CreatePeek(random.NextInt64(long.MinValue, long.MaxValue), random.Next(2) == 0),
-            2 => TransactionStep.CreateCheck(version),
+            2 => new CheckOperation(version),
             3 => TransactionStep.CreateFinish(NextId(random), null),
             4 => TransactionStep.CreateFinish(NextId(random), new(default, default, null, ValueKind.String, 0, 0)),
             _ => TransactionStep.CreateFinish(

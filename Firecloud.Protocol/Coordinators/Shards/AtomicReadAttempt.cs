@@ -13,7 +13,7 @@ internal sealed class AtomicReadAttempt(ProposerContext context, ShardOwner firs
 {
     private const int MaxWaits = 4;
 
-    private readonly Key[] _keys = pending.Request.Operation.AtomicReadKeys!;
+    private readonly Key[] _keys = ((AtomicReadOperation)pending.Request.Operation).Keys;
     private List<Key>? _awaited;
     private int _replyCount;
     private bool _isDeclined;

@@ -173,7 +173,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         var placement = context.Configuration.Placement;
         var latest = state.Latest!;
         var wasPulled = latest.Exists && latest.Modified.Ballot.Epoch < placement.Incarnation;
-        var isUpToDate = wasPulled && latest.Modified >= pending.Request.Operation.ExpectedVersion;
+        var isUpToDate = wasPulled && latest.Modified >= pending.Request.Operation.Restore!.Version;
         if (placement.AwaitsRestore && !isUpToDate)
             WriteFromBackup(state, pending.Request, latest, pending);
         else
@@ -185,7 +185,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     private bool TryLoadFromBackup(KeyState state, RecordCall prepare)
     {
         if (
-            state.Waiting.Select(waiting => waiting.Request).FirstOrDefault(request => request.Operation.IsRestore)
+            state.Waiting.Select(waiting => waiting.Request).FirstOrDefault(request => request.Operation.Restore is not null)
             is not { } restore
         )
             return false;

@@ -27,7 +27,7 @@ internal sealed class PendingPull : PendingRequest
     /// <param name="prepare">The Prepare call that found no record.</param>
     /// <param name="move">The location of the shard in the installed map.</param>
     public PendingPull(RecordCall prepare, ShardLocation move)
-        : base(prepare.Key, Operation.Pull(move.Epoch), PullTimeoutMs)
+        : base(prepare.Key, new PullOperation(move.Epoch), PullTimeoutMs)
     {
         _prepare = prepare;
         Cell = move.Source!.Cell;

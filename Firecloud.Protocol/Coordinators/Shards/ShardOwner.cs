@@ -355,7 +355,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         Invariant.That(IsOpen);
         var state = _keys.GetOrAdd(pendingOperation.Request.Key);
-        if (pendingOperation.Request.Operation.AtomicReadKeys is not null)
+        if (pendingOperation.Request.Operation is AtomicReadOperation)
         {
             new AtomicReadAttempt(context, this, pendingOperation).Run(state);
             return;
@@ -398,11 +398,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         var request = pendingOperation.Request;
         var operation = pendingOperation.Request.Operation;
-        if (operation.Kind == OperationKind.Check)
-            Transactions.Check(state, pendingOperation, confirmed);
+        if (operation is CheckOperation check)
+            Transactions.Check(state, check, pendingOperation, confirmed);
         else if (operation.Kind == OperationKind.Finish)
             Transactions.Finish(state, pendingOperation, confirmed);
-        else if (operation.IsRestore)
+        else if (operation.Restore is not null)
             Loader.Restore(state, pendingOperation, confirmed);
         else if (operation.Step is { IsSpeculative: true } && LogsCommits)
             Transactions.ReadSpeculatively(state, pendingOperation);

@@ -55,14 +55,14 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     /// Replies whether a key has been written since the version that the transaction read. The check does not wait for a lock.
     /// If the transaction holds the lock, the check renews it.
     /// </summary>
-    public void Check(KeyState state, PendingOperation pending, bool confirmed)
+    public void Check(KeyState state, CheckOperation check, PendingOperation pending, bool confirmed)
     {
-        if (state.Lock?.Version == pending.Request.Operation.ExpectedVersion)
+        if (state.Lock?.Version == check.ReadVersion)
             context.LockWaits.Renewals.Renew(state, context.NowMs);
         // A commit that is being logged may already be visible in a shard that has a new owner.
         var passes =
             !state.IsCommitting
-            && context.Rules.Transactions.PassesCheck(state.LastChange, pending.Request.Operation.ExpectedVersion);
+            && context.Rules.Transactions.PassesCheck(state.LastChange, check.ReadVersion);
         if (!passes)
             context.Node.TransactionCounters.Conflicts++;
         var reply = owner.Replies.WithoutValue(
@@ -70,7 +70,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             state.Latest!.Version,
             passes ? Outcome.Applied : Outcome.NotMatched
         );
-        if (passes && pending.Request.Operation.SettlesKey)
+        if (passes && check.SettlesKey)
             owner.DeferredReplies.AddAfterSettlement(owner, state, pending, reply, confirmed);
         else
             owner.DeferredReplies.Add(state, pending, reply, confirmed);

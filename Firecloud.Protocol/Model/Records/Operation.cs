@@ -34,13 +34,13 @@ internal enum OperationKind : byte
     /// <summary>Reads the key for a transaction. See <see cref="TransactionStep.CreatePeek"/>.</summary>
     Peek = 9,
 
-    /// <summary>Validates a transaction's read. See <see cref="TransactionStep.CreateCheck"/>.</summary>
+    /// <summary>Validates a transaction's read. See <see cref="CheckOperation"/>.</summary>
     Check = 10,
 
     /// <summary>Removes a transaction's lock. See <see cref="TransactionStep.CreateFinish"/>.</summary>
     Finish = 11,
 
-    /// <summary>Reads a key's record from the source cell of a shard move. See <see cref="Operation.Pull"/>.</summary>
+    /// <summary>Reads a key's record from the source cell of a shard move. See <see cref="PullOperation"/>.</summary>
     Pull = 12,
 
     /// <summary>Commits a transaction through the commit log. See <see cref="TransactionStep.CreateCommit"/>.</summary>
@@ -53,6 +53,9 @@ internal enum OperationKind : byte
 /// </summary>
 internal record Operation
 {
+    /// <summary>The approximate memory for the bookkeeping of one key in flight, in bytes.</summary>
+    private protected const long OverheadBytes = 500;
+
     private readonly object? _expectedVersion; // Boxed to save space, because gets and puts do not use it.
 
     /// <summary>Gets the kind of the operation.</summary>
@@ -76,13 +79,10 @@ internal record Operation
     /// <summary>
     /// Gets the approximate memory usage of the operation while it is in flight, in bytes, including bookkeeping overhead.
     /// </summary>
-    internal long SizeInBytes => (500L * (AtomicReadKeys?.Length ?? 1)) + PayloadBytes;
+    internal virtual long SizeInBytes => OverheadBytes + PayloadBytes;
 
     /// <summary>Gets the size of the values and keys that the operation carries, in bytes.</summary>
-    internal int PayloadBytes => (Value?.Length ?? 0) + (Expected?.Length ?? 0) + (AtomicReadKeys?.Sum(key => key.Length) ?? 0);
-
-    /// <summary>Gets the keys of an <see cref="AtomicRead"/>, or null for any other operation.</summary>
-    public Key[]? AtomicReadKeys { get; init; }
+    internal virtual int PayloadBytes => (Value?.Length ?? 0) + (Expected?.Length ?? 0);
 
     /// <summary>
     /// Gets the version that a version-based compare-and-set or update expects. <see cref="RecordVersion.None"/> requires the key
@@ -94,10 +94,7 @@ internal record Operation
         init => _expectedVersion = value == default ? null : value;
     }
 
-    /// <summary>
-    /// Gets the amount that an increment adds. For a Pull operation, gets the epoch of the shard move. If
-    /// <see cref="ResumesSlidingExpiry"/> is true, gets the duration of that expiration in milliseconds.
-    /// </summary>
+    /// <summary>Gets the amount that an increment adds.</summary>
     public long Delta { get; init; }
 
     /// <summary>Gets a value indicating whether a put, delete or update returns the previous value.</summary>
@@ -136,11 +133,11 @@ internal record Operation
     public bool ResumesSlidingExpiry =>
         IsLease && !ExpiresFromNow && (Kind == OperationKind.Put || Update?.Expiry == ExpiryRule.At);
 
-    /// <summary>
-    /// Gets a value indicating whether a put restores a key from a backup after its cell has lost its data.
-    /// <see cref="ExpectedVersion"/> is then the version in the backup. See "Restoring one cell" in docs/internals/backups.md.
-    /// </summary>
-    public bool IsRestore { get; init; }
+    /// <summary>Gets the duration of the expiration if <see cref="ResumesSlidingExpiry"/> is true, in milliseconds.</summary>
+    public long SlidingMs { get; init; }
+
+    /// <summary>Gets the origin of the value if a put restores it from a backup, and otherwise null.</summary>
+    public RestoredValue? Restore { get; init; }
 
     /// <summary>
     /// Gets a value indicating whether the operation belongs to a bulk job, such as an import, which has lower priority than
@@ -154,18 +151,13 @@ internal record Operation
     /// </summary>
     public bool FreesSpace { get; init; }
 
-    /// <summary>
-    /// Gets a value indicating whether a Check stands for a write that has changed nothing, and so settles the key.
-    /// </summary>
-    public bool SettlesKey { get; init; }
-
     /// <summary>Gets a value indicating whether only an administrator or a member may send the operation.</summary>
-    public bool RequiresAdmin => Kind == OperationKind.Pull || IsRestore;
+    public bool RequiresAdmin => Kind == OperationKind.Pull || Restore is not null;
 
     /// <summary>Gets the <see cref="Record.LeaseMs"/> that the operation sets.</summary>
     internal long LeaseMs =>
         !IsLease ? 0
-        : ResumesSlidingExpiry ? Delta
+        : ResumesSlidingExpiry ? SlidingMs
         : ExpiresAt;
 
     /// <summary>
@@ -180,7 +172,7 @@ internal record Operation
     /// Gets a value indicating whether the operation is a blind write. A blind write does not depend on the current value, so it
     /// needs only one round trip.
     /// </summary>
-    public bool IsBlind => Kind is OperationKind.Put or OperationKind.Delete && !ReturnsOld && !IsRestore;
+    public bool IsBlind => Kind is OperationKind.Put or OperationKind.Delete && !ReturnsOld && Restore is null;
 
     /// <summary>Gets a value indicating whether the operation removes and returns members of a set or a sorted set.</summary>
     public bool IsPop => ReturnsOld && Update?.Change == UpdateChange.EditCollection;
@@ -204,7 +196,7 @@ internal record Operation
     private bool OnlyRemoves => CollectionEdit.IsRemoval(this) || Update is { Change: UpdateChange.Keep, Expiry: ExpiryRule.At };
 
     /// <summary>Gets a value indicating whether the operation is a get of one key.</summary>
-    public bool IsGet => Kind == OperationKind.Get && AtomicReadKeys is null;
+    public bool IsGet => Kind == OperationKind.Get && this is not AtomicReadOperation;
 
     /// <summary>Gets a value indicating whether the operation reads a value and changes at most its expiration.</summary>
     public bool IsRenewingGet => Update is { Change: UpdateChange.Keep, ReturnsNew: true };
@@ -267,7 +259,7 @@ internal record Operation
             ExpiresAt = expiresAt,
             ExpiresFromNow = false,
             IsLease = true,
-            Delta = durationMs,
+            SlidingMs = durationMs,
         };
 
     /// <summary>Gets the operation that reads the value of a key.</summary>
@@ -288,11 +280,6 @@ internal record Operation
 
     /// <summary>Gets a value indicating whether the operation is a compare-and-set that can never change a value.</summary>
     public bool IsFence => Kind == OperationKind.CompareVersionAndSet && ExpectedVersion == RecordVersion.Unmatchable;
-
-    /// <summary>
-    /// Creates an operation that reads a key's record from the source cell of the shard move in the given epoch.
-    /// </summary>
-    public static Operation Pull(uint moveEpoch) => new() { Kind = OperationKind.Pull, Delta = moveEpoch };
 
     /// <summary>Creates an operation that sets the value of a key and optionally returns the previous value.</summary>
     public static Operation Put(byte[] value, bool returnsOld = false) =>

@@ -69,17 +69,6 @@ internal sealed record TransactionStep
             Step = new TransactionStep { WaitPriority = waitPriority, IsSpeculative = isSpeculative },
         };
 
-    /// <summary>Creates an operation whose condition holds if the key has not been written since a read version.</summary>
-    /// <param name="readVersion">The version that the Lock or Peek has returned.</param>
-    /// <param name="settlesKey">The value of <see cref="Operation.SettlesKey"/>.</param>
-    public static Operation CreateCheck(RecordVersion readVersion, bool settlesKey = false) =>
-        new()
-        {
-            Kind = OperationKind.Check,
-            ExpectedVersion = readVersion,
-            SettlesKey = settlesKey,
-        };
-
     /// <summary>
     /// Creates the operation on a commit slot that validates an attempt's speculative reads, and logs its writes. The outcome is
     /// NotMatched if the slot has changed, Conflict if a key has, and TooLarge if the writes do not fit into a log slot.

@@ -73,7 +73,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// Validates a request like <see cref="ValidateKeyOrLock"/>, but also accepts keys of databases, transactions and backups.
     /// </summary>
     internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
-        operation.AtomicReadKeys is { } keys
+        operation is AtomicReadOperation { Keys: var keys }
             ? keys.Select(each => ValidateStored(each.Span, 0)).FirstOrDefault(error => error is not null)
         : LastBackup.IsAccess(key, operation) ? null
         : PageKeys.Contains(key.Span) ? ValidatePage(key, operation)
@@ -134,7 +134,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
             : null;
 
     private string? ValidatePage(Key page, Operation operation) =>
-        operation is { IsBlind: true } or { IsRestore: true } or { Kind: OperationKind.Get or OperationKind.Pull }
+        operation is { IsBlind: true } or { Restore: not null } or { Kind: OperationKind.Get or OperationKind.Pull }
             ? ValidateStored(PageKeys.GetCollectionKey(page.Span), 0) ?? ValidatePageSize(operation.Value?.Length ?? 0)
             : ReservedKeys.Error;
 }

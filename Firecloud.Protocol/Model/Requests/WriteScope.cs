@@ -67,7 +67,7 @@ internal sealed record WriteScope(WriteEffect Effect, WritePart[] Parts)
     public static WriteScope Of(Operation operation) =>
         operation switch
         {
-            { Kind: OperationKind.Put or OperationKind.Delete, IsRestore: false } => Replaces,
+            { Kind: OperationKind.Put or OperationKind.Delete, Restore: null } => Replaces,
             { Kind: OperationKind.Increment } => Adds,
             { Step: not null } => Joint,
             { Update: { If: UpdateCondition.None, Change: UpdateChange.Delete } } => Replaces,

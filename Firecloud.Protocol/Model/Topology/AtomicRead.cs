@@ -23,7 +23,7 @@ internal static class AtomicRead
             return null;
         var isInOneCell =
             map is not { HasSeveralLiveCells: true } || keys.All(key => map.IsSettledIn(map.Locate(keys[0]).Cell, key));
-        return isInOneCell ? new Operation { Kind = OperationKind.Get, AtomicReadKeys = keys } : null;
+        return isInOneCell ? new AtomicReadOperation(keys) : null;
     }
 
     /// <summary>

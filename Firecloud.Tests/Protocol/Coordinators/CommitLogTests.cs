@@ -209,7 +209,7 @@ public sealed class CommitLogTests
     {
         var readVersion = _owner.Run(A, TransactionStep.WaitingPeek).AssignedVersion;
         _owner.Send(Slot, _owner.PrepareCommit("new", [A, B]));
-        Assert.Equal(Outcome.NotMatched, _owner.Run(A, TransactionStep.CreateCheck(readVersion)).Outcome);
+        Assert.Equal(Outcome.NotMatched, _owner.Run(A, new CheckOperation(readVersion)).Outcome);
     }
 
     [Fact]

@@ -114,7 +114,7 @@ public sealed class InterruptedWriteTests
         var owner = TakeOverWithoutMaster();
         owner.Submit(1, TransactionStep.CreatePeek(1));
         owner.DeliverAll(_ => true, [1, 2, 3]);
-        var check = TransactionStep.CreateCheck(owner.ReplyTo(1)!.AssignedVersion, settlesKey);
+        var check = new CheckOperation(owner.ReplyTo(1)!.AssignedVersion, settlesKey);
 
         owner.Submit(2, check);
         owner.Submit(3, check);

@@ -103,7 +103,7 @@ public sealed class OwnerLockTests
         _owner.Submit(1, Lock(Holder, isSpeculative), checkedKey);
         _owner.Run(2, Lock(Holder, isSpeculative));
         var lockVersion = _owner.ReplyTo(1)!.ToResult().Chosen;
-        var check = TransactionStep.CreateCheck(isHolder ? lockVersion : Make.Version(1, 1000));
+        var check = new CheckOperation(isHolder ? lockVersion : Make.Version(1, 1000));
         var context = _owner.Proposer.Context;
         var number = 3ul;
         var nowMs = 0;

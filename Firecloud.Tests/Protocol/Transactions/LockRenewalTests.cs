@@ -18,7 +18,7 @@ public sealed class LockRenewalTests
             if (operation.Kind != OperationKind.Lock)
                 return null;
             var version = new RecordVersion(new Ballot(1, 1, 0, 1), 1000 + (ulong)expected.Count);
-            expected.Add((key, TransactionStep.CreateCheck(version)));
+            expected.Add((key, new CheckOperation(version)));
             return OperationResult.Applied with { ValueKnown = true, Chosen = version };
         };
         List<(CommandGroup Group, Phase Renewal)> evaluations = [];

@@ -50,7 +50,7 @@ internal static class PacketFormatter
             OperationKind.Lock => $"lock for {o.Step!.Lock!.Id}",
             OperationKind.Peek => "peek",
             OperationKind.Commit => "commit",
-            OperationKind.Check => $"check {o.ExpectedVersion}",
+            OperationKind.Check => $"check {((CheckOperation)o).ReadVersion}",
             OperationKind.Finish => $"finish {o.Step!.Id}{(o.Step.Writes ? $" with {FormatValue(o.Value)}" : "")}",
             _ => $"add {o.Delta}",
         } + (o.ExpiresAt == 0 ? "" : $" until {o.ExpiresAt}");
