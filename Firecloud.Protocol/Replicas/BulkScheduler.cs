@@ -13,14 +13,9 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
     // Recovery and repair slices take priority, because they restore fault tolerance. The limit leaves time for backups.
     private const int MaxConsecutiveRepairSlices = 3;
 
-    private RangeSliceQueue _repairSlices = null!; // The requests of recoveries and repair passes.
-    private RangeSliceQueue _otherSlices = null!;
     private int _stepsDuringSync;
     private int _nextTurn;
     private int _consecutiveRepairSlices;
-
-    /// <summary>Gets the queue of the records that other cells have sent in the current epoch.</summary>
-    public IngestQueue Ingests { get; private set; } = null!;
 
     /// <summary>
     /// Gets the component that deletes the records of shards that have moved to another cell, or null if the cluster has one cell
@@ -37,26 +32,11 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
     /// <summary>Gets a value indicating whether <see cref="RunStep"/> may be called now.</summary>
     public bool HasDueStep => HasWork && _stepsDuringSync < MaxStepsPerSync && pacer.DelayMicros == 0;
 
-    /// <summary>Replaces the queues of the previous epoch with empty ones.</summary>
-    public void StartEpoch(Action<RangeSliceRequest> serveSlice, IngestQueue ingests)
-    {
-        _repairSlices = new RangeSliceQueue(serveSlice);
-        _otherSlices = new RangeSliceQueue(serveSlice);
-        Ingests = ingests;
-    }
-
     /// <summary>Replaces the eraser. A new eraser needs a sync, because it may have raised purge watermarks.</summary>
     public void SetEraser(ShardEraser? eraser)
     {
         Eraser = eraser;
         MayHaveWritten |= eraser is not null;
-    }
-
-    /// <summary>Queues a request for a slice of a record stream or a bulk read.</summary>
-    public void AddSliceRequest(RangeSliceRequest request)
-    {
-        var queue = request.Reader == SliceReader.Replica ? _repairSlices : _otherSlices;
-        queue.Add(request);
     }
 
     /// <summary>Runs one step of the task whose turn it is.</summary>
@@ -68,7 +48,7 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
             task.Step();
         _nextTurn = nextTurn;
         MayHaveWritten = true;
-        _consecutiveRepairSlices = task == _repairSlices ? _consecutiveRepairSlices + 1 : 0;
+        _consecutiveRepairSlices = task == replica.Current.RepairSlices ? _consecutiveRepairSlices + 1 : 0;
         if (isSyncing)
             _stepsDuringSync++;
     }
@@ -81,18 +61,19 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
     private IBulkTask? FindTask(out int nextTurn)
     {
         nextTurn = _nextTurn;
-        if (_repairSlices.HasWork && _consecutiveRepairSlices < MaxConsecutiveRepairSlices)
-            return _repairSlices;
+        var epoch = replica.Current;
+        if (epoch.RepairSlices.HasWork && _consecutiveRepairSlices < MaxConsecutiveRepairSlices)
+            return epoch.RepairSlices;
         var canStore = !replica.DiskSpace.IsFull && !replica.IsBatchFull;
-        var canIngest = Ingests.HasWork && canStore && replica.CanVote;
+        var canIngest = epoch.Ingests.HasWork && canStore && replica.CanVote;
         ReadOnlySpan<IBulkTask?> tasks =
         [
-            _otherSlices,
+            epoch.OtherSlices,
             replica.Snapshots,
-            replica.CanVote ? replica.Versions : null,
+            replica.CanVote ? epoch.Versions : null,
             canStore ? replica.Recovery : null,
             canStore ? replica.AntiEntropy : null,
-            canIngest ? Ingests : null,
+            canIngest ? epoch.Ingests : null,
             replica.DiskSpace.IsExhausted ? null : Eraser,
         ];
         for (var i = 0; i < tasks.Length; i++)
@@ -102,6 +83,6 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
             if (task is { HasWork: true })
                 return task;
         }
-        return _repairSlices.HasWork ? _repairSlices : null;
+        return epoch.RepairSlices.HasWork ? epoch.RepairSlices : null;
     }
 }

@@ -11,10 +11,11 @@ namespace Firecloud.Protocol.Replicas;
 /// Each <see cref="RefreshScan"/> has its own position and one batch in flight, so blocked work cannot delay the other scans.
 /// </remarks>
 /// <param name="store">The replica's record store.</param>
+/// <param name="initial">The configuration at startup.</param>
 /// <param name="self">The replica's member index.</param>
 /// <param name="limits">The limits of the replica.</param>
 /// <param name="send">Sends a request to the coordinator of a member.</param>
-internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits limits, Action<int, RefreshRequest> send)
+internal sealed class RefreshScanner(IRecordStore store, Configuration initial, int self, ReplicaLimits limits, Action<int, RefreshRequest> send)
 {
     /// <summary>
     /// The time in milliseconds that the scanner waits after a value expires before reporting it. The wait gives a client request
@@ -46,7 +47,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         new(RefreshScan.Tombstones),
         new(RefreshScan.TooOld),
     ];
-    private Configuration _configuration = null!;
+    private Configuration _configuration = initial;
     private MemberSet _usable;
     private MemberSet _owners;
     private int _owner;
@@ -75,7 +76,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     /// <param name="wallMs">The cluster time, in Unix milliseconds. It only selects candidates.</param>
     public void OnTick(Configuration configuration, MemberSet usable, long nowMs, long wallMs)
     {
-        var mayHaveNewOwners = configuration.Epoch != _configuration?.Epoch || usable != _usable || usable - Demoted != _owners;
+        var mayHaveNewOwners = configuration.Epoch != _configuration.Epoch || usable != _usable || usable - Demoted != _owners;
         var hasClockGoneBack = wallMs < _wallMs - GraceMs;
         if (mayHaveNewOwners || hasClockGoneBack)
             Restart(configuration, usable);

@@ -11,6 +11,7 @@
 //
 // Flush holds responses back until the sync completes. Only operations that depend solely on synced state bypass the sync.
 using Firecloud.Common.Primitives;
+using System.Diagnostics.CodeAnalysis;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -22,7 +23,6 @@ namespace Firecloud.Protocol.Replicas;
 internal sealed class Replica
 {
     private readonly int _self;
-    private Member _member; // The member that this replica represents, even if it has since been removed.
     private readonly IRecordStore _store;
     private readonly ReplicaLimits _limits;
     private readonly Random _random;
@@ -33,25 +33,9 @@ internal sealed class Replica
     private readonly ReplicaOutput _output = new();
     private readonly LogMarks _marks;
     private readonly DeltaResolver _deltas;
-
-    // The following fields belong to one epoch and are recreated when the epoch changes.
-    private Configuration _configuration;
-    private Acceptor _acceptor = null!;
-    private AntiEntropy _antiEntropy = null!;
-    private RangeSliceQueue _sliceQueue = null!;
-    private ReplicaOutbox _immediate = null!; // The messages that do not depend on unsynced state.
-    private ReplicaOutbox _afterSync = null!; // The messages that must wait for the next sync.
-
+    private readonly ReplicaSeat _seat;
+    private readonly SyncOrder _syncs = new();
     private ReplicaView _view = ReplicaView.None;
-    private ConfigurationRecord? _pendingConfiguration; // A new configuration record that is waiting for the next sync.
-    private ConfigurationRecord? _syncingConfiguration; // The configuration record that the current sync is persisting.
-
-    // True if the replica has been a voting member at any time since it started. In that case, a configuration that omits this
-    // node's address means that the node was removed, not that it restarted at a new address.
-    private bool _hasVoted;
-    private uint _minVotingEpoch;
-    private bool _isSyncing;
-    private bool _isSyncRequested;
     private long _nowMs;
 
     /// <param name="configuration">The cluster configuration.</param>
@@ -73,7 +57,6 @@ internal sealed class Replica
         Member? address = null
     )
     {
-        _configuration = configuration;
         _self = self;
         _store = store;
         _limits = limits;
@@ -81,13 +64,14 @@ internal sealed class Replica
         _rules = rules ?? Rules.Protocol;
         Pacer = new BulkStepPacer(limits.NowMicros);
         _bulk = new BulkScheduler(this, Pacer);
-        _refreshScanner = new RefreshScanner(store, self, limits, SendToCoordinator);
+        _refreshScanner = new RefreshScanner(store, configuration, self, limits, SendToCoordinator);
         _changeLog = new ChangeLog(random, self, limits.ChangeLog);
         Snapshots = new SnapshotServer(store, RangeSliceServer.GetBulkSliceBytes(2 * limits.FrameSize));
         _marks = new LogMarks(store, configuration.Shards, random);
         _deltas = new DeltaResolver(store, configuration.Shards, limits.NowMicros);
+        var occupant = ReplicaSeat.GetOccupant(configuration, self);
+        _seat = new ReplicaSeat(self, address is null ? occupant : address with { JoinedInEpoch = occupant.JoinedInEpoch }, store, _rules);
         StartEpoch(configuration);
-        _member = address is null ? SlotOccupant : address with { JoinedInEpoch = SlotOccupant.JoinedInEpoch };
     }
 
     /// <summary>Gets or sets the disk space status that the hosting actor last measured.</summary>
@@ -117,20 +101,17 @@ internal sealed class Replica
     /// </summary>
     public bool CanVote =>
         _view.State == NodeState.Voting
-        && _store.Identity.IsComplete
-        && Epoch >= _minVotingEpoch
-        && _rules.Reconfiguration.IsStoreOf(_store.Identity.JoinedInEpoch, SlotOccupant)
-        && IsMember
+        && _seat.MayVoteIn(Configuration)
         && _bulk.Eraser is not { BlocksVoting: true };
 
-    /// <summary>
-    /// Gets a value indicating whether this replica still occupies its member slot. False if the slot is vacant or was given to
-    /// another member.
-    /// </summary>
-    public bool IsMember => SlotOccupant == _member && SlotOccupant != Member.Vacant;
+    /// <inheritdoc cref="ReplicaSeat.IsIn"/>
+    public bool IsMember => _seat.IsIn(Configuration);
+
+    /// <summary>Gets the parts of the replica that belong to the installed configuration.</summary>
+    public ReplicaEpoch Current { get; private set; }
 
     /// <summary>Gets the epoch of the installed configuration.</summary>
-    public uint Epoch => _configuration.Epoch;
+    public uint Epoch => Configuration.Epoch;
 
     /// <summary>Gets a value indicating whether the replica needs frequent ticks, for bulk work or a snapshot pause.</summary>
     public bool HasBackgroundWork => Stream is not null || Snapshots.IsPaused || _bulk.HasWork;
@@ -144,11 +125,8 @@ internal sealed class Replica
     /// <summary>Gets the snapshots of the running backups. They are kept across epoch changes.</summary>
     public SnapshotServer Snapshots { get; }
 
-    /// <summary>Gets the component that responds to each <see cref="VersionsRequest"/> in the current epoch.</summary>
-    public VersionServer Versions { get; private set; } = null!;
-
     /// <summary>Gets the stream of the running recovery or repair pass, or null.</summary>
-    public RecordStream? Stream => Recovery?.Stream ?? _antiEntropy.Pass?.Stream;
+    public RecordStream? Stream => Recovery?.Stream ?? AntiEntropy.Pass?.Stream;
 
     /// <inheritdoc cref="ShardEraser.RecordsToErase"/>
     public long RecordsToErase => _bulk.Eraser is { HasWork: true } eraser ? eraser.RecordsToErase : 0;
@@ -157,20 +135,20 @@ internal sealed class Replica
     public Recovery? Recovery { get; private set; }
 
     /// <summary>Gets the anti-entropy state, for status reports and logging.</summary>
-    public AntiEntropy AntiEntropy => _antiEntropy;
+    public AntiEntropy AntiEntropy => Current.AntiEntropy;
 
     /// <summary>Gets a value indicating whether <see cref="Flush"/> has messages to return or a sync to request.</summary>
     public bool HasOutput => !Snapshots.IsPaused && HasWorkToFlush;
 
-    private bool HasWorkToFlush => !_immediate.IsEmpty || _sliceQueue.HasWork || MustStartSync || HasDueBulkStep;
+    private bool HasWorkToFlush => !Current.Immediate.IsEmpty || Current.ClientSlices.HasWork || MustStartSync || HasDueBulkStep;
 
-    private bool MustStartSync => !_isSyncing && (MustSync || _isSyncRequested || IsBatchFull);
+    private bool MustStartSync => !_syncs.IsSyncing && (MustSync || IsBatchFull);
 
-    private bool MustSync => !_afterSync.IsEmpty || HasUnsyncedBulkChanges || _pendingConfiguration is not null || HasDueChanges;
+    private bool MustSync => !Current.AfterSync.IsEmpty || HasUnsyncedBulkChanges || _syncs.HasPendingWork || HasDueChanges;
 
     private bool HasDueChanges => _changeLog.HasDueResponses && CanVote;
 
-    private Member SlotOccupant => _self < _configuration.Members.Count ? _configuration.Members[_self] : Member.Vacant;
+    private Configuration Configuration => Current.Configuration;
 
     // Bulk changes need a sync although no response waits for them, because they could otherwise exhaust the memory.
     private bool HasUnsyncedBulkChanges => _bulk.MayHaveWritten && _store.IsDirty;
@@ -188,12 +166,12 @@ internal sealed class Replica
         _store.Prefetch(request.Items);
         request = _deltas.Resolve(request);
         if (DiskSpace.IsFull)
-            request = new FullStoreFilter(_store, DiskSpace, _view, _configuration.Votes, _self).Apply(request);
+            request = new FullStoreFilter(_store, DiskSpace, _view, Configuration.Votes, _self).Apply(request);
         // During a snapshot pause, all responses go through one queue, so that they stay in order.
-        var (immediate, afterSync) = Snapshots.IsPaused ? (null, request) : _acceptor.SplitBySyncRequirement(request);
-        ExecuteAndRespond(immediate, _immediate);
+        var (immediate, afterSync) = Snapshots.IsPaused ? (null, request) : Current.Acceptor.SplitBySyncRequirement(request);
+        ExecuteAndRespond(immediate, Current.Immediate);
         if (!IsSyncStalled && !IsBatchFull)
-            ExecuteAndRespond(afterSync, _afterSync);
+            ExecuteAndRespond(afterSync, Current.AfterSync);
     }
 
     // A Confirm names no key, and serves a read only together with a record that the owner has loaded before. A takeover
@@ -207,7 +185,7 @@ internal sealed class Replica
     {
         if (request is null)
             return;
-        var response = _acceptor.Handle(request);
+        var response = Current.Acceptor.Handle(request);
         if (response is { Items.Count: > 0 })
             outbox.Add(request.From, response);
     }
@@ -222,43 +200,38 @@ internal sealed class Replica
         _output.MustSync = false;
         if (Snapshots.IsPaused)
             return _output;
-        if (_sliceQueue.HasWork)
-            _sliceQueue.Step();
+        if (Current.ClientSlices.HasWork)
+            Current.ClientSlices.Step();
         if (mayRunBulkStep && _bulk.HasDueStep)
         {
             var couldVote = CanVote;
-            _bulk.RunStep(_isSyncing);
+            _bulk.RunStep(_syncs.IsSyncing);
             OnBulkStepCompleted(couldVote);
         }
-        _immediate.MoveTo(_output.Immediate);
+        Current.Immediate.MoveTo(_output.Immediate);
         _output.MustSync = MustStartSync;
         if (!_output.MustSync)
             return _output;
-        _isSyncing = true;
-        _isSyncRequested = false;
+        _syncs.Start();
         _bulk.OnSyncStarted();
-        _syncingConfiguration = _pendingConfiguration;
-        _pendingConfiguration = null;
         if (HasDueChanges)
-            _changeLog.SendDueResponses(_afterSync, Epoch);
-        _afterSync.MoveTo(_output.AfterSync);
+            _changeLog.SendDueResponses(Current.AfterSync, Epoch);
+        Current.AfterSync.MoveTo(_output.AfterSync);
         return _output;
     }
 
     /// <summary>Makes <see cref="Flush"/> request a sync even if nothing has changed.</summary>
-    public void RequestSync() => _isSyncRequested = true;
+    public void RequestSync() => _syncs.IsRequested = true;
 
     /// <summary>
     /// Handles the successful completion of the sync that <see cref="Flush"/> requested. New output may be available afterwards.
     /// </summary>
     public void OnSynced()
     {
-        _isSyncing = false;
         IsSyncStalled = false;
         _bulk.OnSynced();
-        if (_syncingConfiguration is { } record)
+        if (_syncs.Complete() is { } record)
             InstallConfiguration(record);
-        _syncingConfiguration = null;
     }
 
     /// <summary>Handles a message from another member's coordinator or replica.</summary>
@@ -280,7 +253,7 @@ internal sealed class Replica
                 break;
             case RangeSlice m: // A repair pass also reads the local replica.
                 Recovery?.OnSlice(m);
-                _antiEntropy.Pass?.Stream.OnSlice(m);
+                AntiEntropy.Pass?.Stream.OnSlice(m);
                 break;
             case IncarnationRequest m when m.From != self:
                 Recovery?.OnMemberRecovering(m.From);
@@ -290,19 +263,19 @@ internal sealed class Replica
             case RegisterIncarnation m when m.From != self:
                 Recovery?.OnMemberRecovering(m.From);
                 if (CanVote && !DiskSpace.Budget.IsReadOnly)
-                    SendToReplica(m.From, _acceptor.Handle(m, _configuration.Shards));
+                    SendToReplica(m.From, Current.Acceptor.Handle(m, Configuration.Shards));
                 break;
             case TreeRequest m when m.From != self:
                 if (CanVote && !IsSyncStalled)
-                    SendToReplica(m.From, _antiEntropy.OnRequest(m));
+                    SendToReplica(m.From, AntiEntropy.OnRequest(m));
                 break;
             case VersionsRequest m when m.From != self:
                 if (CanVote)
-                    Versions.OnRequest(m);
+                    Current.Versions.OnRequest(m);
                 break;
             case RecordsRequest m when m.From != self:
                 if (CanVote)
-                    SendToReplica(m.From, _antiEntropy.OnRequest(m));
+                    SendToReplica(m.From, AntiEntropy.OnRequest(m));
                 break;
             case RefreshResponse m:
                 if (CanVote)
@@ -310,7 +283,7 @@ internal sealed class Replica
                 return true;
             case AgreementRequest m:
                 if (m.Epoch == Epoch)
-                    _antiEntropy.OnRequest(m);
+                    AntiEntropy.OnRequest(m);
                 return true;
             case ChangesRequest m when m.From != self:
                 OnChangesRequest(m);
@@ -319,13 +292,13 @@ internal sealed class Replica
                 OnRangeSliceRequest(m);
                 return true;
             case TreeResponse m when m.From != self:
-                _antiEntropy.OnResponse(m);
+                AntiEntropy.OnResponse(m);
                 break;
             case VersionsResponse m when m.From != self:
-                _antiEntropy.OnResponse(m);
+                AntiEntropy.OnResponse(m);
                 break;
             case RecordsResponse m when m.From != self:
-                _antiEntropy.OnResponse(m);
+                AntiEntropy.OnResponse(m);
                 break;
             default:
                 return false;
@@ -338,16 +311,10 @@ internal sealed class Replica
     public void OnChangesRequest(ChangesRequest request) => _changeLog.OnRequest(request);
 
     /// <inheritdoc cref="IngestQueue.Add"/>
-    public void OnIngest(Ingest ingest, Member sender) => _bulk.Ingests.Add(ingest, sender);
+    public void OnIngest(Ingest ingest, Member sender) => Current.Ingests.Add(ingest, sender);
 
     /// <summary>Queues any member's request for a slice of a range. Each <see cref="Flush"/> serves one request.</summary>
-    public void OnRangeSliceRequest(RangeSliceRequest request)
-    {
-        if (request.Reader == SliceReader.Client)
-            _sliceQueue.Add(request);
-        else
-            _bulk.AddSliceRequest(request);
-    }
+    public void OnRangeSliceRequest(RangeSliceRequest request) => Current.AddSliceRequest(request);
 
     /// <summary>
     /// Handles a backup's snapshot request. The response is sent directly, because <see cref="Flush"/> returns nothing while the
@@ -357,9 +324,9 @@ internal sealed class Replica
     {
         // A demoted replica stays out of new snapshots, because all replicas pause until the slowest one has responded.
         var isAvoided = request.Step == SnapshotStep.Probe && _view.Demoted.Contains(_self);
-        var state = new SnapshotResponse(CanVote && !isAvoided && !IsSuperseded && !_configuration.Placement.IsSuspended)
+        var state = new SnapshotResponse(CanVote && !isAvoided && !IsSuperseded && !Configuration.Placement.IsSuspended)
         {
-            Configuration = _configuration,
+            Configuration = Configuration,
             WallMs = wallMs,
             KeyCount = _store.Totals.Keys,
         };
@@ -372,23 +339,23 @@ internal sealed class Replica
             return;
         if (request.Reader == SliceReader.Client)
             Pacer.OnClientRequests(1);
-        var slice = RangeSliceServer.ReadSlice(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules, _marks);
+        var slice = RangeSliceServer.ReadSlice(_store, Configuration, _self, request, 2 * _limits.FrameSize, _rules, _marks);
         if (request.Reader is SliceReader.Replica or SliceReader.Reconfigurator)
         {
             // A slice for a record stream must wait until any purges are synced, because its reader also acts on which keys are
             // absent.
             var receiver = request.Reader == SliceReader.Replica ? ReplicaReceiver.Replica : ReplicaReceiver.Reconfigurator;
-            _afterSync.Add(receiver, request.From, slice);
+            Current.AfterSync.Add(receiver, request.From, slice);
             if (request.GetFollowing(slice) is { } following)
-                _bulk.AddSliceRequest(following);
+                Current.AddSliceRequest(following);
             return;
         }
         if (_bulk.Eraser is { HasWork: true })
             slice = slice with { IsErasing = true };
-        var hasUnsyncedChanges = _store.IsDirty || _isSyncing;
+        var hasUnsyncedChanges = _store.IsDirty || _syncs.IsSyncing;
         var mustWait =
-            hasUnsyncedChanges && slice.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(_configuration.Shards), entry.Key));
-        var outbox = mustWait ? _afterSync : _immediate;
+            hasUnsyncedChanges && slice.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(Configuration.Shards), entry.Key));
+        var outbox = mustWait ? Current.AfterSync : Current.Immediate;
         outbox.Add(ReplicaReceiver.RangeReader, request.From, slice);
     }
 
@@ -398,20 +365,10 @@ internal sealed class Replica
     /// </summary>
     public void OnConfigurationCommitted(ConfigurationRecord record)
     {
-        if (!ConfigurationSuccessors.MayFollow(record, _configuration, _store))
-            return;
-        // A node that has never been a member, or whose address has changed, ignores configurations until one of them includes
-        // it.
-        var isIncluded = record.Configuration.IsInSlot(_member, _self);
-        var members = record.Configuration.Members;
-        var hasStoreInSlot = _self < members.Count && members[_self].HasSameStore(_member);
-        var mayHaveNewAddress = !_hasVoted && hasStoreInSlot;
-        var isNewNode = _store.Identity is { IsComplete: false, IsRecovering: false };
-        var mustBeIncluded = isNewNode || !IsMember || mayHaveNewAddress;
-        if (mustBeIncluded && !isIncluded)
+        if (!_seat.MayInstall(record, Configuration))
             return;
         _store.Configuration = record;
-        _pendingConfiguration = record;
+        _syncs.PendingConfiguration = record;
     }
 
     /// <summary>Updates the replica's view of the cluster and of the local node's state.</summary>
@@ -426,16 +383,16 @@ internal sealed class Replica
         _view = view;
         _refreshScanner.Demoted = view.Demoted;
         _nowMs = nowMs;
-        _hasVoted |= CanVote;
+        _seat.HasVoted |= CanVote;
         if (!couldVote && CanVote)
             SendPromisesToCoordinator();
-        _antiEntropy.SetReachable(CanVote && !DiskSpace.IsFull ? view.Usable : []);
+        AntiEntropy.SetReachable(CanVote && !DiskSpace.IsFull ? view.Usable : []);
         if (view.State == NodeState.Joining && !_store.Identity.IsComplete)
         {
             MarkStoreComplete(new ClusterIdentitySynced());
             if (
                 _store.Configuration is null
-                && ConfigurationSuccessors.AfterBootstrap(_configuration, view.DeclaredClusterId, _rules) is { } first
+                && ConfigurationSuccessors.AfterBootstrap(Configuration, view.DeclaredClusterId, _rules) is { } first
             )
                 InstallBeforeVoting(first);
         }
@@ -459,19 +416,19 @@ internal sealed class Replica
     {
         _nowMs = nowMs;
         if (IsSyncStalled)
-            _afterSync.DiscardMessages();
+            Current.AfterSync.DiscardMessages();
         _changeLog.OnTick(nowMs);
         Snapshots.OnTick(nowMs);
-        Versions.OnTick(nowMs);
+        Current.Versions.OnTick(nowMs);
         Recovery?.OnTick(nowMs);
         if (CanVote)
         {
             // A stalled replica differs from all others, and the records that it copied would accumulate in memory.
             if (!IsSyncStalled)
-                _antiEntropy.OnTick(nowMs);
+                AntiEntropy.OnTick(nowMs);
             if (_refreshScanner.TooOldKeys.Count == 0 && _marks.TakeOverdue(nowMs) is { } slot)
                 _refreshScanner.TooOldKeys.Enqueue((slot, 0)); // The request makes a member take the log and replay it.
-            _refreshScanner.OnTick(_configuration, _view.Usable, nowMs, wallMs);
+            _refreshScanner.OnTick(Configuration, _view.Usable, nowMs, wallMs);
         }
         CollectOutput();
     }
@@ -493,60 +450,65 @@ internal sealed class Replica
         Invariant.That(record.Configuration.Epoch >= Epoch);
         // End snapshot pauses, because they would hold back the new configuration, which the hosting actor needs immediately.
         Snapshots.AbortPauses();
-        if (record.Configuration.Epoch != _configuration.Epoch)
+        if (record.Configuration.Epoch != Configuration.Epoch)
         {
-            var notifications = _immediate.GetHostNotifications().Concat(_afterSync.GetHostNotifications()).ToArray();
+            var notifications = Current.Immediate.GetHostNotifications().Concat(Current.AfterSync.GetHostNotifications()).ToArray();
             StartEpoch(record.Configuration);
-            // If this replica is still joining or recovering, adopt its entry in the new configuration. That entry records the
-            // epoch in which the replica became a member.
-            if (!_store.Identity.IsComplete && record.Configuration.IsInSlot(_member, _self))
-                _member = SlotOccupant;
+            _seat.OnInstalled(record.Configuration);
             foreach (var notification in notifications)
-                _afterSync.Add(ReplicaReceiver.Host, _self, notification);
+                Current.AfterSync.Add(ReplicaReceiver.Host, _self, notification);
             _view = _view with { Reachable = [], Voting = [] };
-            if (Recovery is { IsForced: var isForced } && !Recovery.TryContinueInEpoch(_configuration))
+            if (Recovery is { IsForced: var isForced } && !Recovery.TryContinueInEpoch(Configuration))
             {
                 StartRecovery();
                 if (isForced)
                     Recovery?.Force();
             }
         }
-        _immediate.Add(ReplicaReceiver.Host, _self, new ReplicaConfigurationInstalled(record));
+        Current.Immediate.Add(ReplicaReceiver.Host, _self, new ReplicaConfigurationInstalled(record));
     }
 
+    [MemberNotNull(nameof(Current))]
     private void StartEpoch(Configuration configuration)
     {
-        _configuration = configuration;
         _changeLog.StartEpoch(configuration.Placement);
-        _antiEntropy = new AntiEntropy(configuration, _self, _store, _limits.AntiEntropy, _random, _rules)
+        var antiEntropy = new AntiEntropy(configuration, _self, _store, _limits.AntiEntropy, _random, _rules)
         {
             OnCopied = OnStored,
             OnAgreed = response => SendToCoordinator(_self, response),
             StreamLimits = _limits.Stream,
         };
-        Versions = new VersionServer(_store, _self, _limits.AntiEntropy.MessageSize, SendToReplica);
-        _refreshScanner.TooOldKeys = _antiEntropy.TooOldKeys;
-        _acceptor = new Acceptor(_store, _self, configuration.Epoch)
+        _refreshScanner.TooOldKeys = antiEntropy.TooOldKeys;
+        var afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
+        Current = new ReplicaEpoch
         {
-            Rules = _rules,
-            StoreUnaccepted = _antiEntropy.StoreUnaccepted,
-            OnAccepted = OnStored,
-            Marks = _marks,
-            OnPurged = _antiEntropy.OnPurged,
-            MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
-            Placement = configuration.Placement,
+            Configuration = configuration,
+            AntiEntropy = antiEntropy,
+            Versions = new VersionServer(_store, _self, _limits.AntiEntropy.MessageSize, SendToReplica),
+            Acceptor = new Acceptor(_store, _self, configuration.Epoch)
+            {
+                Rules = _rules,
+                StoreUnaccepted = antiEntropy.StoreUnaccepted,
+                OnAccepted = OnStored,
+                Marks = _marks,
+                OnPurged = antiEntropy.OnPurged,
+                MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
+                Placement = configuration.Placement,
+            },
+            Immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize),
+            AfterSync = afterSync,
+            ClientSlices = new RangeSliceQueue(ServeRangeSlice),
+            RepairSlices = new RangeSliceQueue(ServeRangeSlice),
+            OtherSlices = new RangeSliceQueue(ServeRangeSlice),
+            Ingests = new IngestQueue(_store, configuration, _self, afterSync, _rules),
         };
-        _sliceQueue = new RangeSliceQueue(ServeRangeSlice);
-        _immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
-        _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
-        _bulk.StartEpoch(ServeRangeSlice, new IngestQueue(_store, configuration, _self, _afterSync, _rules));
         StartErasing();
     }
 
     private void OnStored(Key key, Record record, RecordMetadata before)
     {
         _marks.OnStored(key, record);
-        _antiEntropy.OnStored(key);
+        AntiEntropy.OnStored(key);
         _changeLog.Add(key, record, before);
     }
 
@@ -554,7 +516,7 @@ internal sealed class Replica
     // voting, and there are normally none.
     private void StartErasing()
     {
-        var cell = _configuration.Placement;
+        var cell = Configuration.Placement;
         var mayHaveMovedShards = _store.Identity.IsComplete && cell.HasOtherCells;
         _bulk.SetEraser(mayHaveMovedShards ? new ShardEraser(_store, cell, _rules) : null);
     }
@@ -564,7 +526,7 @@ internal sealed class Replica
         Recovery = null;
         if (!IsMember)
             return;
-        Recovery = new Recovery(_configuration, _self, _random, _store, _rules, _limits.Stream);
+        Recovery = new Recovery(Configuration, _self, _random, _store, _rules, _limits.Stream);
         Recovery.Start(_nowMs);
     }
 
@@ -586,10 +548,10 @@ internal sealed class Replica
         {
             ClusterId = _view.ClusterId,
             InitialStoreIds = _view.InitialStoreIds,
-            JoinedInEpoch = _member.JoinedInEpoch,
+            JoinedInEpoch = _seat.Member.JoinedInEpoch,
             IsRecovering = false,
         };
-        _afterSync.Add(ReplicaReceiver.Host, _self, notification);
+        Current.AfterSync.Add(ReplicaReceiver.Host, _self, notification);
         _marks.Load();
         StartErasing();
     }
@@ -599,34 +561,34 @@ internal sealed class Replica
     private void InstallBeforeVoting(ConfigurationRecord record)
     {
         OnConfigurationCommitted(record);
-        _minVotingEpoch = _pendingConfiguration?.Configuration.Epoch ?? Epoch;
+        _seat.MinVotingEpoch = _syncs.PendingConfiguration?.Configuration.Epoch ?? Epoch;
     }
 
     // Sends the promised ballots to the local coordinator, so that it starts with ballots above them. Otherwise, its first writes
     // would be rejected.
     private void SendPromisesToCoordinator()
     {
-        var promised = new Ballot[_configuration.Shards];
+        var promised = new Ballot[Configuration.Shards];
         for (var shard = 0; shard < promised.Length; shard++)
             promised[shard] = _store.GetPromised(shard);
-        _immediate.Add(ReplicaReceiver.Coordinator, _self, new PromisedBallots(promised));
+        Current.Immediate.Add(ReplicaReceiver.Coordinator, _self, new PromisedBallots(promised));
     }
 
-    private void SendToCoordinator(int member, object message) => _immediate.Add(ReplicaReceiver.Coordinator, member, message);
+    private void SendToCoordinator(int member, object message) => Current.Immediate.Add(ReplicaReceiver.Coordinator, member, message);
 
-    private void SendToReplica(int member, object message) => _afterSync.Add(ReplicaReceiver.Replica, member, message);
+    private void SendToReplica(int member, object message) => Current.AfterSync.Add(ReplicaReceiver.Replica, member, message);
 
     private void CollectOutput()
     {
         if (Stream is { Requests: var requests })
         {
             foreach (var (member, request) in requests)
-                _immediate.Add(ReplicaReceiver.Replica, member, request);
+                Current.Immediate.Add(ReplicaReceiver.Replica, member, request);
             requests.Clear();
         }
         if (Recovery is not null)
             DrainOutbox(Recovery.Outbox);
-        DrainOutbox(_antiEntropy.Outbox);
+        DrainOutbox(AntiEntropy.Outbox);
         if (Recovery is not { IsDone: true } completed)
             return;
         MarkStoreComplete(new RecoveryCompleted(completed.RecordsCopied, completed.Incarnation));
@@ -634,7 +596,7 @@ internal sealed class Replica
         if (!completed.IsForced)
             return;
         // A discarded store must not return, because its records would undo later deletes of keys that the cluster lacks.
-        var next = ConfigurationSuccessors.AfterForcedRecovery(_configuration, _store, _view.DeclaredClusterId, _rules);
+        var next = ConfigurationSuccessors.AfterForcedRecovery(Configuration, _store, _view.DeclaredClusterId, _rules);
         InstallBeforeVoting(next.WithNewStores(completed.DiscardedMembers));
     }
 
