@@ -52,9 +52,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         if (!access.HasSecret || peer is { Client: null })
         {
             var member = new Requester(address, Principal: null, IsTrusted: true);
-            if (node.IsMemberAddress(address))
+            if (node.Peers.IsMemberAddress(address))
                 return new Caller(AccessPolicy.Member, member);
-            if (node.IsCellAddress(address))
+            if (node.Peers.IsCellAddress(address))
                 return new Caller(AccessPolicy.Member, member with { IsOfOtherCell = true });
         }
         // The dead-letter actor does not count as local, because Akka substitutes it when a remote message has no sender.

@@ -38,7 +38,7 @@ internal sealed class MemberControlPlane(ActorSystem system)
             var queries = new NodeQueries(system, system.Name);
             var plane = new ControlPlane(system, node.Settings, queries, GetMap, onSystemCreated: onSystemCreated);
             _running = plane;
-            node.GetControlPlaneStatus = () => plane.Status;
+            node.Shared.GetControlPlaneStatus = () => plane.Status;
             _ = system.WhenTerminated.ContinueWith(_ => plane.StopAsync(notifiesPeers: false), TaskScheduler.Default);
             CoordinatedShutdown
                 .Get(system)

@@ -18,7 +18,7 @@ internal sealed class CacheExchange
         // Members that are only installing a new epoch have not missed any access reports, so do not resend the recency table to
         // them.
         var informed = (view.Usable | (view.Installing & _informed)).Without(node.Self);
-        node.Recency?.StartTransfer(informed - _informed);
+        node.Shared.Recency?.StartTransfer(informed - _informed);
         _informed = informed;
         if (view.Usable.Contains(node.Self))
             _warmUpEndMs = Math.Min(_warmUpEndMs, nowMs + WarmingUpMembers.WarmUpMs);
@@ -30,7 +30,7 @@ internal sealed class CacheExchange
     /// </summary>
     public bool OnTick(NodeContext node, long nowMs)
     {
-        if (node.Recency is not { } recency)
+        if (node.Shared.Recency is not { } recency)
             return false;
         Send(node, recency.TakeReport(nowMs), _informed);
         Send(node, recency.TakeTransferStep(nowMs), recency.Recipients & _informed);
@@ -53,7 +53,7 @@ internal sealed class CacheExchange
     {
         if (report is null || members.IsEmpty)
             return;
-        var frame = node.EncodeToSend(report);
+        var frame = node.Codec.EncodeToSend(report);
         foreach (var member in members)
             frame.SendTo(node.Peers[member].Coordinator, ActorRefs.NoSender);
     }

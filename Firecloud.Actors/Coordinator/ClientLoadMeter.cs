@@ -24,7 +24,7 @@ internal sealed class ClientLoadMeter(NodeContext node)
             return;
         var duration = Stopwatch.GetElapsedTime(pending.ReceivedTimestamp);
         var request = Describe(Flow.Local.Principal, pending.Key, pending.Operation, duration);
-        node.Load.Record(request with { IsFailure = result.Kind != ResultKind.Done });
+        node.Shared.Load.Record(request with { IsFailure = result.Kind != ResultKind.Done });
     }
 
     /// <summary>Records an attempt of a remote client.</summary>
@@ -41,7 +41,7 @@ internal sealed class ClientLoadMeter(NodeContext node)
         var user = node.Settings.Access.HasSecret ? principal : node.Settings.Access.Anonymous.Name;
         var duration = TimeSpan.FromMilliseconds(node.Time.MonotonicMs() - remote.ArrivedMs);
         var request = Describe(user, remote.Key, remote.Operation, duration);
-        node.Load.Record(request with { Client = from.Address, IsFailure = reply is { Status: not ReplyStatus.Done } });
+        node.Shared.Load.Record(request with { Client = from.Address, IsFailure = reply is { Status: not ReplyStatus.Done } });
     }
 
     // A request that may wait for a named lock is recorded without a duration, because the node does not cause that wait.

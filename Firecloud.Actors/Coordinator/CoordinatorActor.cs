@@ -102,16 +102,16 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _startupRequests = new StartupRequestBuffer(NowMs);
         _replies = new ReplyQueue(_fastPath.HasCapacity, SendReplyBatch)
         {
-            IsMember = address => _node.IsMemberAddress(address) || _node.IsCellAddress(address),
+            IsMember = address => _node.Peers.IsMemberAddress(address) || _node.Peers.IsCellAddress(address),
             MaxClientBytes = node.Settings.Memory.ReplyBytes,
         };
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
         var gateway = settings.Gateway with
         {
-            LargeValues = node.LargeValues,
-            Pacer = new(node.Contention),
-            Interruptions = node.Interruptions,
+            LargeValues = node.Shared.LargeValues,
+            Pacer = new(node.Shared.Contention),
+            Interruptions = node.Shared.Interruptions,
         };
         var proposer = settings.Proposer with { Caches = settings.Storage.Caches };
         var limits = new CoordinatorLimits(gateway, proposer, settings.MaxGateways, settings.FrameSize) { TickMs = TickMs };
@@ -235,10 +235,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 _coordinator.TryHandle(message);
                 break;
             case RecentUse report:
-                _node.Recency?.OnReport(report, NowMs);
+                _node.Shared.Recency?.OnReport(report, NowMs);
                 break;
             case ActivityReport activity:
-                _node.Contention.OnReport(activity.PrincipalIds, _node.Time.MonotonicMs());
+                _node.Shared.Contention.OnReport(activity.PrincipalIds, _node.Time.MonotonicMs());
                 break;
             default:
                 _node.Counters.CountBadFrame();
@@ -280,7 +280,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void RecordUse(Key key, Operation operation)
     {
         foreach (var used in (operation as AtomicReadOperation)?.Keys ?? new ReadOnlySpan<Key>(in key))
-            _node.Recency?.OnRequest(used, _lastActivityMs);
+            _node.Shared.Recency?.OnRequest(used, _lastActivityMs);
     }
 
     // Step 2: the gateway forwards requests to the owner of their shards.
@@ -291,7 +291,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         foreach (var member in members)
         {
             var coordinator = _node.Peers[member].Coordinator;
-            _node.EncodeToSend(message, _peers.GetVersion(coordinator)).SendTo(coordinator, Self);
+            _node.Codec.EncodeToSend(message, _peers.GetVersion(coordinator)).SendTo(coordinator, Self);
         }
     }
 
@@ -306,7 +306,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             if (replies.Count > 0)
                 _replies.Send(gateway, new ReplyBatch(_node.Self, replies));
         }
-        if (_node.Recency is not null && !caller.IsMember)
+        if (_node.Shared.Recency is not null && !caller.IsMember)
         {
             foreach (var request in batch.Requests.Where(request => request.ValidationError is null))
                 RecordUse(request.Key, request.Operation);
@@ -323,7 +323,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _telemetry.OnReplicaRequest(_node, request, members, _membershipView);
             members -= SendDeltas(deltaRecipients, request);
         }
-        var frame = members.Without(_node.Self).IsEmpty ? default : _node.EncodeToSend(message);
+        var frame = members.Without(_node.Self).IsEmpty ? default : _node.Codec.EncodeToSend(message);
         foreach (var member in members)
         {
             var replica = _node.Peers[member].Replica;
@@ -339,7 +339,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         if (members.IsEmpty || request.ToDeltas() is not { } deltas)
             return MemberSet.Empty;
-        var frame = _node.EncodeToSend(deltas);
+        var frame = _node.Codec.EncodeToSend(deltas);
         foreach (var member in members)
             frame.SendTo(_node.Peers[member].Replica, ActorRefs.NoSender);
         return members;
@@ -361,7 +361,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         batch = _node.TestHooks?.FilterReplies(batch) ?? batch;
         // The transport applies backpressure only to frames that are sent through its own wrapper of an actor reference. The
         // gateway's reference may come directly from Akka, so wrap it first.
-        _node.EncodeToSend(batch).SendTo(_fastPath.Wrap(gateway), Self);
+        _node.Codec.EncodeToSend(batch).SendTo(_fastPath.Wrap(gateway), Self);
     }
 
     // Step 7: the gateway receives the owner's replies, and completes or retries each request.
@@ -397,7 +397,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var caches = _coordinator.Caches;
         var isEvictor = _membershipView is { } view && _caches.IsEvictor(_node, view, caches, NowMs);
         long? evictorFreeBytes = isEvictor ? caches.FreeBytes : null;
-        _node.CellSpace = new CellSpace(_coordinator.GrowthBudgetBytes, evictorFreeBytes, caches.RefusesWrites);
+        _node.Shared.CellSpace = new CellSpace(_coordinator.GrowthBudgetBytes, evictorFreeBytes, caches.RefusesWrites);
         if (evictorFreeBytes == _evictorFreeBytes)
             return;
         _evictorFreeBytes = evictorFreeBytes;
@@ -455,7 +455,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private void Decode(Frame frame, IActorRef sender, Caller caller)
     {
-        if (!_node.TryDecode(frame, isFromClient: caller.Requester.Principal is not null, out var message))
+        if (!_node.Codec.TryDecode(frame, isFromClient: caller.Requester.Principal is not null, out var message))
         {
             _node.Counters.CountBadFrame();
             return;
@@ -512,13 +512,13 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var now = NowMs;
         var hadBacklog = _coordinator.HasBacklog; // The tick starts waiting requests, which can empty the backlog.
         UpdateFeatures();
-        TickCoordinator(now, _node.GetLinkDelays());
+        TickCoordinator(now, _node.Peers.GetLinkDelays());
         _peers.IsOverloaded = _overload.Update(HasQuorum && (hadBacklog || _coordinator.IsUplinkFull), now);
         _otherCells.Links.OnTick(now);
         _authorizer.WriteAudit?.OnTick(now);
         ReleaseStartupRequests();
         _telemetry.OnTick(_coordinator, now);
-        _node.Load.OnTick();
+        _node.Shared.Load.OnTick();
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
             Context.Parent.Tell(owned, Self);
         PublishCellSpace();
@@ -526,8 +526,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var isIdle = now - _lastActivityMs > IdleAfterMs && !HasUnfinishedRequests && !isTransferring;
         if (isIdle)
             _ticker.IsBusy = false;
-        if (_node.Contention.TakeReport(now) is { } principalIds)
-            SendToOtherCoordinators(_node.Encode(new ActivityReport(principalIds)));
+        if (_node.Shared.Contention.TakeReport(now) is { } principalIds)
+            SendToOtherCoordinators(_node.Codec.Encode(new ActivityReport(principalIds)));
         if (now - _lastAnnounceMs < AnnounceIntervalMs)
             return;
         _lastAnnounceMs = now;
@@ -563,18 +563,18 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private void Announce(AnnouncementBatch announcements, IEnumerable<ReplyTarget> gateways)
     {
-        var frame = _node.Encode(announcements);
+        var frame = _node.Codec.Encode(announcements);
         SendToOtherCoordinators(frame);
         foreach (var gateway in gateways.Select(target => target.GetAddress<IActorRef>()))
         {
-            if (!_node.IsMemberAddress(gateway.Path.Address))
+            if (!_node.Peers.IsMemberAddress(gateway.Path.Address))
                 gateway.Tell(frame, Self);
         }
     }
 
     private void SendToOtherCoordinators(Frame frame)
     {
-        foreach (var peer in _node.Others)
+        foreach (var peer in _node.Peers.Others)
             peer.Coordinator.Tell(frame, ActorRefs.NoSender);
     }
 
@@ -583,7 +583,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.Wake(NowMs);
         // Update the cluster time for every message instead of only on ticks. After a process pause, other messages are
         // processed before the next tick.
-        _coordinator.SetTime(_node.ClusterTime);
+        _coordinator.SetTime(_node.Shared.ClusterTime);
         var isWork = message is not (Tick or Flush) && !OtherCells.IsHeartbeat(message);
         if (isWork)
             OnActivity();
@@ -596,7 +596,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _lastActivityMs = NowMs;
         if (_ticker.IsBusy)
             return;
-        TickCoordinator(_lastActivityMs, _node.GetLinkDelays());
+        TickCoordinator(_lastActivityMs, _node.Peers.GetLinkDelays());
         _ticker.IsBusy = true;
     }
 

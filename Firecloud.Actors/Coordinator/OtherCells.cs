@@ -36,7 +36,7 @@ internal sealed class OtherCells
         {
             var cells = Links.CreateView();
             supervisor.Tell(new OtherCellsChanged(cells), self);
-            node.OtherCells = cells;
+            node.Shared.OtherCells = cells;
             _peers.OtherCellMembers = Links.Addresses.ToHashSet();
         };
     }

@@ -34,7 +34,7 @@ internal sealed class AdminAuthorizer(ActorSystem system, IActorRef master, Admi
         if (caller.GetDenial(AccessLevel.Status) is not { } denial)
             return caller;
         _denials.Log(node, caller, "Status");
-        sender.Tell(node.Encode(AdminReply.Denied(denial)), master);
+        sender.Tell(node.Codec.Encode(AdminReply.Denied(denial)), master);
         return null;
     }
 
@@ -47,7 +47,7 @@ internal sealed class AdminAuthorizer(ActorSystem system, IActorRef master, Admi
         if (caller.GetDenial(AccessLevel.Admin) is not { } denial)
             return command;
         var reply = audit.OnDenied(command, AdminReply.Denied(denial));
-        sender.Tell(node.Encode(reply), master);
+        sender.Tell(node.Codec.Encode(reply), master);
         return null;
     }
 }

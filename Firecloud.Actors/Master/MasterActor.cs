@@ -149,7 +149,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     private void OnFrame(Frame frame)
     {
-        switch (_node.TryDecode(frame, out var message) ? message : null)
+        switch (_node.Codec.TryDecode(frame, out var message) ? message : null)
         {
             case ConfigurationRequest:
                 OnConfigurationRequest(frame);
@@ -164,7 +164,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 break;
             case MemberRequest or CellRequest or AdminRequest:
                 if (_authorizer.AuthorizeCommand(_node, Sender, frame, message) is { } command)
-                    OnAdminCommand(command, _node.Encode);
+                    OnAdminCommand(command, _node.Codec.Encode);
                 break;
             case RangeSlice slice:
                 _changes.OnSlice(slice);
@@ -187,7 +187,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     // Even a client without rights may read the configuration. It could not otherwise connect and receive a permission error.
     private void OnConfigurationRequest(Frame frame) =>
         Sender.Tell(
-            _node.Encode(DescribeConfiguration(Sender) with { Rights = _authorizer.GetRights(_node, Sender, frame) }),
+            _node.Codec.Encode(DescribeConfiguration(Sender) with { Rights = _authorizer.GetRights(_node, Sender, frame) }),
             Self
         );
 
@@ -201,20 +201,20 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         foreach (var member in placement.OtherCells.SelectMany(cell => cell.Members))
         {
             var coordinator = _coordinators.Get(member.Host, member.Port);
-            coordinator.Tell(_node.Encode(DescribeConfiguration(coordinator)), Self);
+            coordinator.Tell(_node.Codec.Encode(DescribeConfiguration(coordinator)), Self);
         }
     }
 
     private ConfigurationReply DescribeConfiguration(IActorRef recipient)
     {
         var isReady =
-            _membershipView is { State: NodeState.Voting } view && !view.Demoted.Contains(_node.Self) && !_node.IsWarmingUp;
+            _membershipView is { State: NodeState.Voting } view && !view.Demoted.Contains(_node.Self) && !_node.Shared.IsWarmingUp;
         // Send members this node's configured limits, and send clients the cell-wide minimum. If members exchanged the minimum, a
         // limit could never be raised.
-        var limits = _node.IsMemberAddress(recipient.Path.Address) ? _node.Settings.Limits : _sizeLimits;
+        var limits = _node.Peers.IsMemberAddress(recipient.Path.Address) ? _node.Settings.Limits : _sizeLimits;
         return new ConfigurationReply(_node.Self, _node.Configuration, limits, isReady)
         {
-            ClusterId = _node.ClusterId,
+            ClusterId = _node.Shared.ClusterId,
             RedisClusterAddresses = _redisAddresses,
         };
     }
@@ -242,7 +242,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             return;
         }
         var visible = StatusFilter.Restrict(status, caller.Principal);
-        received.ReplyTo.Tell(_node.Encode(new StatusReply(visible.ToJson())), Self);
+        received.ReplyTo.Tell(_node.Codec.Encode(new StatusReply(visible.ToJson())), Self);
     }
 
     // Executes an admin command that has been authorized. The commands of all listeners pass through this method.
@@ -254,7 +254,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         {
             _changes.OnTick(HealthyMembers);
             var view = _membershipView;
-            var requirement = new ClusterIdRequirement(_node.ClusterId, view?.InitialStoreIds.Count ?? 0, view?.Declaring ?? []);
+            var requirement = new ClusterIdRequirement(_node.Shared.ClusterId, view?.InitialStoreIds.Count ?? 0, view?.Declaring ?? []);
             if (issued.Command is MemberRequest request)
                 _changes.Execute(request, requirement, Respond);
             else

@@ -164,7 +164,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
             request.IsDryRun,
             latest =>
             {
-                var planned = CellChange.Plan(latest, request, _node.ClusterId);
+                var planned = CellChange.Plan(latest, request, _node.Shared.ClusterId);
                 return request.Command == CellCommand.Add ? requirement.CheckNewCell(planned) : planned;
             },
             onReply
@@ -173,7 +173,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     /// <summary>Handles a cluster map received from a member of another cell.</summary>
     public void OnMapUpdate(MapUpdate update, IActorRef sender)
     {
-        Maps.OnUpdate(update, response => sender.Tell(_node.EncodeWithoutClusterId(response), self));
+        Maps.OnUpdate(update, response => sender.Tell(_node.Codec.EncodeWithoutClusterId(response), self));
         SendPending();
     }
 
@@ -227,7 +227,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     {
         Maps.OnTick(NowMs);
         foreach (var (member, update) in Maps.Outbox)
-            _masters.Get(member.Host, member.Port).Tell(_node.EncodeWithoutClusterId(update), self);
+            _masters.Get(member.Host, member.Port).Tell(_node.Codec.EncodeWithoutClusterId(update), self);
         Maps.Outbox.Clear();
         // Loop because a request can complete synchronously and produce further requests.
         while (_reconfigurator.Requests.Count > 0)
@@ -245,14 +245,14 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
         if (_reconfigurator.ReReplication is { } reReplication)
         {
             foreach (var (member, request) in reReplication.SliceRequests)
-                _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), self);
+                _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Codec.Encode(request), self);
             reReplication.SliceRequests.Clear();
         }
         if (_reconfigurator.ReReplication?.Ingests is { } ingests)
         {
             foreach (var (members, ingest) in ingests.Outbox)
             {
-                var frame = _node.EncodeWithoutClusterId(ingest);
+                var frame = _node.Codec.EncodeWithoutClusterId(ingest);
                 foreach (var member in members)
                     _replicas.Get(member.Host, member.Port).Tell(frame, self);
             }
@@ -278,8 +278,8 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     private static void Send(NodeContext sender, ConfigurationRecord chosen)
     {
         sender.Peers[sender.Self].Replica.Tell(new ConfigurationUpdate(chosen), ActorRefs.NoSender);
-        var frame = sender.Encode(new ConfigurationUpdate(chosen));
-        foreach (var peer in sender.Others)
+        var frame = sender.Codec.Encode(new ConfigurationUpdate(chosen));
+        foreach (var peer in sender.Peers.Others)
             peer.Membership.Tell(frame, ActorRefs.NoSender);
     }
 

@@ -33,7 +33,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
         var client = caller.Requester.Principal ?? caller.Principal.Name;
         var kind = Codec.PeekKind(request.Request);
         var isAllowed = kind == MessageKind.StatusRequest || (kind == MessageKind.SnapshotRequest && caller.Principal.MayBackUp);
-        if (!isAllowed || !node.TryDecode(new Frame(request.Request), isFromClient: !caller.IsMember, out var message))
+        if (!isAllowed || !node.Codec.TryDecode(new Frame(request.Request), isFromClient: !caller.IsMember, out var message))
         {
             if (!isAllowed)
                 _denials.Log(node, caller, "Forward");
@@ -69,9 +69,9 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
 
         // The member returns the full status to this node, so remove the parts that the original caller may not see.
         Frame Restrict(Frame response) =>
-            node.TryDecode(response, out var reply) && reply is StatusReply full && NodeStatus.FromJson(full.Json) is { } parsed
-                ? node.Encode(new StatusReply(StatusFilter.Restrict(parsed, caller.Principal).ToJson()))
-                : node.Encode(new AdminReply(false, "The member returned no valid status."));
+            node.Codec.TryDecode(response, out var reply) && reply is StatusReply full && NodeStatus.FromJson(full.Json) is { } parsed
+                ? node.Codec.Encode(new StatusReply(StatusFilter.Restrict(parsed, caller.Principal).ToJson()))
+                : node.Codec.Encode(new AdminReply(false, "The member returned no valid status."));
     }
 
     private static async Task ReplyAsync(Task<object?> response, IActorRef requester, Func<Frame, Frame> restrict)

@@ -104,9 +104,9 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             Shards = configuration.Shards,
             VotesReachable = configuration.Votes.CountVotes(usable),
             VotesNeeded = configuration.Votes.Quorum,
-            Serving = configuration.Votes.IsQuorum(usable) && !_node.IsWarmingUp,
+            Serving = configuration.Votes.IsQuorum(usable) && !_node.Shared.IsWarmingUp,
             Store = _node.Counters.Store,
-            RefusesCacheWrites = _node.CellSpace.RefusesCacheWrites,
+            RefusesCacheWrites = _node.Shared.CellSpace.RefusesCacheWrites,
             Health = GetHealthStatus(),
             Members = [.. configuration.Votes.AllMembers.Select(member => GetMemberStatus(member, transport))],
             UsersChecksum = _node.Settings.Access.Users.Checksum,
@@ -116,7 +116,7 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             Counters = CounterTable.Read(_node.Counters, transport),
             Tls = _node.Counters.Tls,
             Operations = _node.Counters.Operations,
-            Load = _node.Load.Status,
+            Load = _node.Shared.Load.Status,
             RefusedCommands = _node.Counters.RefusedCommands.GetStatuses(),
             Version = NodeContext.ProgramVersion,
             MaxKeyBytes = _node.Settings.Limits.MaxKeyBytes,
@@ -132,8 +132,8 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
     private HealthStatus GetHealthStatus()
     {
         var problem = _membershipView?.Problems[_node.Self].GetName();
-        var blockedMs = Math.Max(_node.Syncs.BlockedMs, _node.Reads.BlockedMs);
-        return new HealthStatus(problem, problem is null ? null : _node.Counters.HealthDescription, blockedMs, _node.ClockSkewMs);
+        var blockedMs = Math.Max(_node.Shared.Syncs.BlockedMs, _node.Shared.Reads.BlockedMs);
+        return new HealthStatus(problem, problem is null ? null : _node.Counters.HealthDescription, blockedMs, _node.Shared.ClockSkewMs);
     }
 
     private MemberStatus GetMemberStatus(int member, TransportStatistics? transport)
@@ -169,7 +169,7 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
             _node.Configuration.Placement.SuspensionReason
                 ?? (_node.Time.MonotonicMs() < _foreignMap.UntilMs ? _foreignMap.Fault : null),
             changes.ExportProgress,
-            _node.GetControlPlaneStatus?.Invoke()
+            _node.Shared.GetControlPlaneStatus?.Invoke()
         );
 
     private static ClientStatus[] GetClientStatuses(TransportStatistics? transport) =>

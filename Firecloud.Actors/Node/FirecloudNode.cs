@@ -98,7 +98,7 @@ public sealed class FirecloudNode : IExtension, IStore
 #pragma warning restore RS0030
         Drain = new NodeDrain(system, _supervisor, _coordinator);
         Drain.Register();
-        new LocalNode(this, () => [Address, .. Configuration.Members]) { GetClusterId = () => _context.ClusterId }.Register(
+        new LocalNode(this, () => [Address, .. Configuration.Members]) { GetClusterId = () => _context.Shared.ClusterId }.Register(
             system
         );
     }
@@ -110,7 +110,7 @@ public sealed class FirecloudNode : IExtension, IStore
     internal NodeDrain Drain { get; }
 
     /// <inheritdoc cref="ServiceView"/>
-    internal ServiceView Service => _context.Service;
+    internal ServiceView Service => _context.Shared.Service;
 
     /// <summary>Gets the reason of an outage that has exceeded the grace period for Redis clients, or null.</summary>
     internal string? LastingOutage =>
@@ -136,28 +136,28 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <summary>Gets the address of the node's UDP socket.</summary>
     internal Member Address => Settings.Address;
 
-    /// <inheritdoc cref="NodeContext.Limits"/>
-    internal SizeLimits Limits => _context.Limits;
+    /// <inheritdoc cref="SharedNodeState.Limits"/>
+    internal SizeLimits Limits => _context.Shared.Limits;
 
-    /// <inheritdoc cref="NodeContext.Space"/>
-    internal SpaceReport Space => _context.Space;
+    /// <inheritdoc cref="SharedNodeState.Space"/>
+    internal SpaceReport Space => _context.Shared.Space;
 
-    /// <inheritdoc cref="NodeContext.CellSpace"/>
-    internal CellSpace CellSpace => _context.CellSpace;
+    /// <inheritdoc cref="SharedNodeState.CellSpace"/>
+    internal CellSpace CellSpace => _context.Shared.CellSpace;
 
-    /// <inheritdoc cref="NodeContext.Recency"/>
-    internal RecencyTable? Recency => _context.Recency;
+    /// <inheritdoc cref="SharedNodeState.Recency"/>
+    internal RecencyTable? Recency => _context.Shared.Recency;
 
-    /// <inheritdoc cref="NodeContext.Contention"/>
-    internal Contention Contention => _context.Contention;
+    /// <inheritdoc cref="SharedNodeState.Contention"/>
+    internal Contention Contention => _context.Shared.Contention;
 
-    /// <inheritdoc cref="NodeContext.Interruptions"/>
-    internal Interruptions Interruptions => _context.Interruptions;
+    /// <inheritdoc cref="SharedNodeState.Interruptions"/>
+    internal Interruptions Interruptions => _context.Shared.Interruptions;
 
     internal ArrivalClock Arrivals { get; } = new();
 
     /// <summary>Gets the sizes of the large values in the local store.</summary>
-    internal LargeValueSizes LargeValues => _context.LargeValues;
+    internal LargeValueSizes LargeValues => _context.Shared.LargeValues;
 
     /// <summary>
     /// Gets or sets a value indicating whether the node is warming up. During warm-up the node serves requests but reports that
@@ -165,15 +165,15 @@ public sealed class FirecloudNode : IExtension, IStore
     /// </summary>
     internal bool IsWarmingUp
     {
-        get => _context.IsWarmingUp;
-        set => _context.IsWarmingUp = value;
+        get => _context.Shared.IsWarmingUp;
+        set => _context.Shared.IsWarmingUp = value;
     }
 
     /// <summary>Gets the clock of the node.</summary>
     internal TimeProvider Time => _context.Time;
 
     /// <summary>Gets the bounds of the time on which most members agree.</summary>
-    internal ClusterTime ClusterTime => _context.ClusterTime;
+    internal ClusterTime ClusterTime => _context.Shared.ClusterTime;
 
     /// <summary>Gets the upper bound of <see cref="ClusterTime"/>, which is the wall-clock time if the two agree.</summary>
     internal DateTimeOffset ClusterNow
@@ -182,7 +182,7 @@ public sealed class FirecloudNode : IExtension, IStore
         {
             var now = Time.GetUtcNow();
             var wallMs = now.ToUnixTimeMilliseconds();
-            return now.AddMilliseconds(_context.Clock.Read(Time.MonotonicMs(), wallMs).LatestMs - wallMs);
+            return now.AddMilliseconds(_context.Shared.Clock.Read(Time.MonotonicMs(), wallMs).LatestMs - wallMs);
         }
     }
 
@@ -190,7 +190,7 @@ public sealed class FirecloudNode : IExtension, IStore
     internal NodeCounters Counters => _context.Counters;
 
     /// <inheritdoc cref="LoadMonitor"/>
-    internal LoadMonitor Load => _context.Load;
+    internal LoadMonitor Load => _context.Shared.Load;
 
     /// <summary>
     /// Starts a node in an actor system that was created with the configuration from <see cref="SystemConfig"/>.
@@ -215,7 +215,7 @@ public sealed class FirecloudNode : IExtension, IStore
     {
         if (Configuration.Placement.Cell != 0 || (isAssigned && declared == 0))
             return () => { };
-        return ClusterIdSetting.Validate(declared, Configuration.Placement, _context.ClusterId) is { } error
+        return ClusterIdSetting.Validate(declared, Configuration.Placement, _context.Shared.ClusterId) is { } error
             ? throw new ConfigurationException(error)
             : () => _supervisor.Tell(new ClusterIdDeclared(declared), ActorRefs.NoSender);
     }
@@ -380,12 +380,12 @@ public sealed class FirecloudNode : IExtension, IStore
     internal void Publish(Publication publication) => _context.Peers[_context.Self].PubSub.Tell(publication, ActorRefs.NoSender);
 
     /// <summary>Sets the callback that receives pub/sub messages from other members. If it is null, they are discarded.</summary>
-    internal void SetSubscribers(MessageDelivery? subscribers) => _context.Subscribers = subscribers;
+    internal void SetSubscribers(MessageDelivery? subscribers) => _context.Shared.Subscribers = subscribers;
 
     /// <summary>
     /// Sets the function that lists this node's pub/sub subscriptions for other members. If it is null, none are reported.
     /// </summary>
-    internal void SetSubscriptions(Func<SubscriptionQuery, SubscriptionResult>? report) => _context.Subscriptions = report;
+    internal void SetSubscriptions(Func<SubscriptionQuery, SubscriptionResult>? report) => _context.Shared.Subscriptions = report;
 
     /// <summary>Queries all other members, in every cell, for their pub/sub subscriptions.</summary>
     internal Task<List<SubscriptionResult>> SurveyAsync(SubscriptionSurvey survey, CancellationToken cancellationToken)

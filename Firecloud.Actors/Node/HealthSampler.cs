@@ -26,13 +26,13 @@ internal sealed class HealthSampler(NodeContext node, PeerDirectory peers, int i
         var collectionMs = (long)(collectionTime - _collectionTime).TotalMilliseconds;
         var sample = new HealthSample
         {
-            SyncMs = node.Syncs.TakeLongestMs(nowMs, intervalMs) - collectionMs,
-            ReadMs = (node.Reads.TakeLongestMs(nowMs, intervalMs) ?? 0) - collectionMs,
+            SyncMs = node.Shared.Syncs.TakeLongestMs(nowMs, intervalMs) - collectionMs,
+            ReadMs = (node.Shared.Reads.TakeLongestMs(nowMs, intervalMs) ?? 0) - collectionMs,
             PauseMs = peers.TakeLongestPauseMs() - collectionMs,
             IsBusy = (processorTime - _processorTime).TotalMilliseconds >= BusyCores * (nowMs - _lastMs),
-            IsDiskStalled = node.Syncs.IsStalled || node.Reads.IsStalled,
+            IsDiskStalled = node.Shared.Syncs.IsStalled || node.Shared.Reads.IsStalled,
         };
-        node.Contention.OnTimerSample(sample.PauseMs, nowMs);
+        node.Shared.Contention.OnTimerSample(sample.PauseMs, nowMs);
         _lastMs = nowMs;
         _collectionTime = collectionTime;
         _processorTime = processorTime;

@@ -81,7 +81,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             node.Settings.Health,
             newClusterId
         );
-        _membership = new MembershipTracker(settings, node.Record, store, GetLinksUp(), node.Clock)
+        _membership = new MembershipTracker(settings, node.Record, store, GetLinksUp(), node.Shared.Clock)
         {
             DeclaredClusterId = node.Settings.DeclaredClusterId,
         };
@@ -174,12 +174,12 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private void OnFrame(Frame frame)
     {
-        if (_node.IsFromOtherEpoch(frame))
+        if (_node.Codec.IsFromOtherEpoch(frame))
         {
             Respond(MembershipTracker.RespondToOtherEpoch(_node.Record, Codec.PeekEpoch(frame.Bytes.Span)));
             return;
         }
-        if (!_node.TryDecode(frame, out var message))
+        if (!_node.Codec.TryDecode(frame, out var message))
         {
             _node.Counters.CountBadFrame();
             return;
@@ -209,7 +209,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private void Respond(object response)
     {
         if (!Sender.IsNobody())
-            Sender.Tell(_node.Encode(response), Self);
+            Sender.Tell(_node.Codec.Encode(response), Self);
     }
 
     private void OnConfigurationInstalled(ConfigurationInstalled installed)
@@ -272,11 +272,11 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private void Send(Peer peer, object message)
     {
         if (message is ConfigurationRequest)
-            peer.Master.Tell(_node.EncodeWithoutClusterId(message), Self);
+            peer.Master.Tell(_node.Codec.EncodeWithoutClusterId(message), Self);
         else if (message is ConfigurationUpdate)
-            peer.Membership.Tell(_node.Encode(message), Self);
+            peer.Membership.Tell(_node.Codec.Encode(message), Self);
         else // A response has no sender, so that a member of another epoch does not respond to it.
-            peer.Membership.Tell(_node.EncodeWithoutClusterId(message), message is HeartbeatResponse ? ActorRefs.NoSender : Self);
+            peer.Membership.Tell(_node.Codec.EncodeWithoutClusterId(message), message is HeartbeatResponse ? ActorRefs.NoSender : Self);
     }
 
     private void OnNotification(object notification)
@@ -307,8 +307,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     {
         LogViewChanges(view);
         _lastView = view;
-        _node.ClusterId = view.ClusterId;
-        _node.Limits = view.Limits;
+        _node.Shared.ClusterId = view.ClusterId;
+        _node.Shared.Limits = view.Limits;
         PublishServiceView();
         var localPeer = _node.Peers[_node.Self];
         localPeer.Replica.Tell(view, Self);
@@ -319,7 +319,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private void PublishRedisAddresses()
     {
-        var addresses = _node.Service.ClusterAddresses;
+        var addresses = _node.Shared.Service.ClusterAddresses;
         if (addresses.SequenceEqual(_redisAddresses))
             return;
         _redisAddresses = addresses;
@@ -330,8 +330,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     {
         if (_lastView is null)
             return;
-        var previous = _node.Service;
-        _node.Service = previous.Update(_node.Configuration, _node.Self, _lastView, _redisListeners, _node.Time.MonotonicMs());
+        var previous = _node.Shared.Service;
+        _node.Shared.Service = previous.Update(_node.Configuration, _node.Self, _lastView, _redisListeners, _node.Time.MonotonicMs());
         previous.MarkReplaced();
     }
 

@@ -156,9 +156,8 @@ internal sealed class NodeActor : UntypedActor
             ActorNames.Clients
         );
         var local = new Peer(replica, coordinator, ActorRefs.Nobody, master, watch) { Ranges = ranges, PubSub = pubSub };
-        _node.SetPeerResolver(configuration =>
-            [.. configuration.Members.Select((member, slot) => slot == _node.Self ? local : ResolvePeer(system, member))]
-        );
+        _node.Shared.ResolvePeers = configuration =>
+            [.. configuration.Members.Select((member, slot) => slot == _node.Self ? local : ResolvePeer(system, member))];
         _coordinatorCreated.TrySetResult(coordinator);
         _membership = Context.ActorOf(
             Props

@@ -93,7 +93,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     {
         _node = node;
         _store = openStore();
-        _store.LargeValues = node.LargeValues;
+        _store.LargeValues = node.Shared.LargeValues;
         var frame = node.Settings.FrameSize;
         var limits = new ReplicaLimits(
             frame,
@@ -138,7 +138,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         }
         var isOnDisk = _node.Settings.Storage.IsOnDisk;
         if (isOnDisk)
-            _node.Reads.OnStarted(NowMs);
+            _node.Shared.Reads.OnStarted(NowMs);
         try
         {
             Dispatch(message);
@@ -150,7 +150,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         finally
         {
             if (isOnDisk)
-                _node.Reads.OnEnded(NowMs);
+                _node.Shared.Reads.OnEnded(NowMs);
         }
         // An exception that reports a corrupt store is not caught here, so that the supervisor can restart the replica.
     }
@@ -160,7 +160,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         switch (message)
         {
             case ReplicaRequest local:
-                _replica.SetTime(_node.ClusterTime.EarliestMs);
+                _replica.SetTime(_node.Shared.ClusterTime.EarliestMs);
                 _replica.OnRequest(local);
                 RecordUse(local);
                 break;
@@ -222,7 +222,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private void OnFrame(Frame frame)
     {
         var isHandled =
-            _node.TryDecode(frame, out var message)
+            _node.Codec.TryDecode(frame, out var message)
             && (IsPrematureRepair(message) || _replica.TryHandle(message) || _transfers.TryHandle(message, Sender, frame));
         _reporter.CountFrame(message, isHandled);
         if (message is ReplicaRequest request)
@@ -246,7 +246,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     // report from another member arrives.
     private void RecordUse(ReplicaRequest request)
     {
-        if (_node.Recency is not { } recency)
+        if (_node.Shared.Recency is not { } recency)
             return;
         var nowMs = NowMs;
         foreach (var item in request.Items)
@@ -307,14 +307,14 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         var startTimestamp = Stopwatch.GetTimestamp();
         var earlierGcPauses = GC.GetTotalPauseDuration();
         _lastSyncMs = NowMs;
-        node.Syncs.OnStarted(_lastSyncMs);
+        node.Shared.Syncs.OnStarted(_lastSyncMs);
         // Send the waiting responses directly from the sync thread, which saves one thread switch on every write.
         _ = sync.AsTask()
             .ContinueWith(
                 syncTask =>
                 {
                     var elapsed = Stopwatch.GetElapsedTime(startTimestamp);
-                    node.Syncs.OnEnded(node.Time.MonotonicMs());
+                    node.Shared.Syncs.OnEnded(node.Time.MonotonicMs());
                     if (syncTask.IsCompletedSuccessfully)
                         messages.ForEach(Send);
                     NodeTelemetry.RecordSync(elapsed);
@@ -349,7 +349,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         if (outgoing.To == ReplicaReceiver.Host)
             return RouteNotification(outgoing.Message);
         if (outgoing.Message is IngestReply reply)
-            return (_masters.Get(reply.To.Host, reply.To.Port), _node.EncodeWithoutClusterId(reply.Ack));
+            return (_masters.Get(reply.To.Host, reply.To.Port), _node.Codec.EncodeWithoutClusterId(reply.Ack));
         var peer = _node.Peers[outgoing.Member];
         var recipient = outgoing.To switch
         {
@@ -362,7 +362,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         if (outgoing.Member == _node.Self)
             return (recipient, outgoing.Message);
         var maxVersion = outgoing.Message is ChangesResponse ? _peers.GetVersion(recipient) : byte.MaxValue;
-        return (recipient, _node.EncodeForVersion(outgoing.Message, maxVersion));
+        return (recipient, _node.Codec.EncodeForVersion(outgoing.Message, maxVersion));
     }
 
     private (IActorRef Recipient, object Message) RouteNotification(object notification)
@@ -425,8 +425,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         var now = NowMs;
         _diskSpace.OnTick(now);
         ProbeIdleDisk(now);
-        _replica.IsSyncStalled = _node.Syncs.IsStalled;
-        var wallMs = _node.ClusterTime.EarliestMs;
+        _replica.IsSyncStalled = _node.Shared.Syncs.IsStalled;
+        var wallMs = _node.Shared.ClusterTime.EarliestMs;
         CheckIfSuperseded();
         _replica.OnTick(now, wallMs);
         _forceRecovery.RespondIfReady(_node, _hasFailed);
@@ -465,7 +465,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             IsBusy = true,
         };
         // Requests would accumulate without a limit while a read blocks this actor. Their senders retransmit them.
-        var reads = _node.Reads;
+        var reads = _node.Shared.Reads;
         BlockingActorMailbox.SetFilters(Context, CanRunWithoutDiskAccess, message =>
             reads.IsStalled && (message is Frame or ReplicaRequest or RangeSliceRequest or ChangesRequest)
         );

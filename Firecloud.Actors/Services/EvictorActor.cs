@@ -73,7 +73,7 @@ internal sealed class EvictorActor : ReceiveActor, IWithTimers
 
     protected override void PreStart() => Self.Tell(Tick.Instance, Self);
 
-    private CacheScan CreateScan() => new(_node.Settings.Storage.Caches, _node.Recency!, _node.Configuration.Shards);
+    private CacheScan CreateScan() => new(_node.Settings.Storage.Caches, _node.Shared.Recency!, _node.Configuration.Shards);
 
     // Runs one eviction round, and returns the additional delay before the next round, in milliseconds.
     private async Task<long> EvictAsync(long freeBytes)

@@ -51,7 +51,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         _node = node;
         _startedMs = node.Time.MonotonicMs();
         _router = new PublishRouter(node.Self, node.Boot, node.Settings.FrameSize, node.Settings.Memory.PublishBytes, (user, messages, followsLoss) =>
-            node.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
+            node.Shared.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
         );
         _surveys = new SubscriptionSurveys(_router, node.Boot);
     }
@@ -121,11 +121,11 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     private void Send(CellExchange cell, int member, object message)
     {
         if (cell == _router.Home)
-            _node.EncodeToSend(message).SendTo(_node.Peers[member].PubSub, Self);
+            _node.Codec.EncodeToSend(message).SendTo(_node.Peers[member].PubSub, Self);
         else
             _otherCells
                 .Get(cell.Members[member].Host, cell.Members[member].Port)
-                .Tell(_node.EncodeWithoutClusterId(message), Self);
+                .Tell(_node.Codec.EncodeWithoutClusterId(message), Self);
     }
 
     private static Member ToMember(Address address) => new(address.Host ?? "", address.Port ?? 0);
@@ -171,7 +171,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     private void OnFrame(Frame frame, long now)
     {
         if (
-            !_node.TryDecode(frame, out var message)
+            !_node.Codec.TryDecode(frame, out var message)
             || message is not (PublishBatch or PublishAck or PublishRejection or SubscriptionQuery or SubscriptionReport)
         )
             _node.Counters.CountBadFrame();
@@ -190,7 +190,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     }
 
     private CellExchange? FindSender() =>
-        _router.Others.Count == 0 || _node.IsMemberAddress(Sender.Path.Address)
+        _router.Others.Count == 0 || _node.Peers.IsMemberAddress(Sender.Path.Address)
             ? _router.Home
             : _router.FindOther(ToMember(Sender.Path.Address));
 
@@ -199,9 +199,9 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         var report = new SubscriptionReport(
             _node.Self,
             query.Nonce,
-            _node.Subscriptions?.Invoke(query) ?? SubscriptionResult.Empty
+            _node.Shared.Subscriptions?.Invoke(query) ?? SubscriptionResult.Empty
         );
-        var frame = cell == _router.Home ? _node.Encode(report) : _node.EncodeWithoutClusterId(report);
+        var frame = cell == _router.Home ? _node.Codec.Encode(report) : _node.Codec.EncodeWithoutClusterId(report);
         FrameFastPath.For(Context.System).Wrap(Sender).Tell(frame, Self);
     }
 
@@ -216,6 +216,6 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         else
             _ = cell.Inbox.OnBatch(batch)?.PipeTo(sender, Self, receivers => Encode(new PublishAck(node.Self, id, receivers)));
 
-        Frame Encode(object response) => isHome ? node.Encode(response) : node.EncodeWithoutClusterId(response);
+        Frame Encode(object response) => isHome ? node.Codec.Encode(response) : node.Codec.EncodeWithoutClusterId(response);
     }
 }

@@ -91,7 +91,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
                 _reader.OnRequest(local.Request, local.Scope, new ReplyTarget(local), local.Flow, now);
                 break;
             case RangeSlice slice:
-                _reader.OnSlice(slice, now, _node.ClusterTime.EarliestMs);
+                _reader.OnSlice(slice, now, _node.Shared.ClusterTime.EarliestMs);
                 break;
             case Frame frame:
                 OnFrame(frame, now);
@@ -113,7 +113,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
                 break;
             case Tick:
                 _isTicking = false;
-                _reader.OnTick(now, _node.ClusterTime.EarliestMs);
+                _reader.OnTick(now, _node.Shared.ClusterTime.EarliestMs);
                 _cells.OnTick(now);
                 break;
             default:
@@ -128,12 +128,12 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     private void OnFrame(Frame frame, long now)
     {
         if (
-            !_node.TryDecode(frame, out var message)
+            !_node.Codec.TryDecode(frame, out var message)
             || message is not (RangeSlice or RangeRequest or CellRangeRequest or CellRangeResponse)
         )
             _node.Counters.CountBadFrame();
         else if (message is RangeSlice slice)
-            _reader.OnSlice(slice, now, _node.ClusterTime.EarliestMs);
+            _reader.OnSlice(slice, now, _node.Shared.ClusterTime.EarliestMs);
         else if (message is CellRangeRequest request)
             _reader.OnCellRequest(request, new ReplyTarget(Sender), new Flow(request.Principal), now);
         else if (message is CellRangeResponse response)
@@ -190,7 +190,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     private void SendOutput()
     {
         foreach (var (member, request) in _reader.SliceRequests)
-            _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), Self);
+            _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Codec.Encode(request), Self);
         _reader.SliceRequests.Clear();
         if (_reader.Gets.Count > 0)
         {
@@ -207,7 +207,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
             if (replyTo.GetAddress<object>() is LocalRangeRequest local)
                 local.Completion.SetResult(response);
             else
-                _node.EncodeToSend(response).SendTo(_fastPath.Wrap(replyTo.GetAddress<IActorRef>()), Self);
+                _node.Codec.EncodeToSend(response).SendTo(_fastPath.Wrap(replyTo.GetAddress<IActorRef>()), Self);
         }
         _reader.Responses.Clear();
         foreach (var (replyTo, response) in _reader.CellResponses)
@@ -215,11 +215,11 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
             if (replyTo.GetAddress<object>() is LocalRangeRequest local)
                 local.Completion.SetResult(response.Response);
             else
-                _fastPath.Wrap(replyTo.GetAddress<IActorRef>()).Tell(_node.EncodeWithoutClusterId(response), Self);
+                _fastPath.Wrap(replyTo.GetAddress<IActorRef>()).Tell(_node.Codec.EncodeWithoutClusterId(response), Self);
         }
         _reader.CellResponses.Clear();
         foreach (var (member, request) in _cells.Requests)
-            _otherNodes.Get(member.Host, member.Port).Tell(_node.EncodeWithoutClusterId(request), Self);
+            _otherNodes.Get(member.Host, member.Port).Tell(_node.Codec.EncodeWithoutClusterId(request), Self);
         _cells.Requests.Clear();
         if (_isTicking || (_reader.IsIdle && _cells.IsIdle))
             return;

@@ -61,7 +61,7 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
                 var responsive = view.Usable - view.Avoided;
                 _isResponsible = responsive.Contains(node.Self) && !Enumerable.Range(0, node.Self).Any(responsive.Contains);
                 break;
-            case Frame frame when node.TryDecode(frame, out var request) && request is CleanupRequest:
+            case Frame frame when node.Codec.TryDecode(frame, out var request) && request is CleanupRequest:
                 _fallbackDelay = 2 * SlotCleaner.Interval;
                 ScheduleNextPass();
                 // Ignore a cleanup request that arrives soon after the last pass, as can happen when the control plane's

@@ -80,7 +80,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
                 break;
             case PeerReachable reachable:
                 _undelivered.Resend(reachable.Peer, (client, response) =>
-                    client.Tell(_node.EncodeForVersion(response, _peers.GetVersion(client)), Self)
+                    client.Tell(_node.Codec.EncodeForVersion(response, _peers.GetVersion(client)), Self)
                 );
                 return;
             case Tick:
@@ -104,7 +104,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     // A frame is either a change log response from another member or a watch request from a client.
     private void OnFrame(Frame frame, long now)
     {
-        if (!_node.TryDecode(frame, out var message) || message is not (WatchRequest or ChangesResponse))
+        if (!_node.Codec.TryDecode(frame, out var message) || message is not (WatchRequest or ChangesResponse))
             _node.Counters.CountBadFrame();
         else if (message is WatchRequest && Sender.Equals(Context.System.DeadLetters))
             // A remote request without a sender is rejected, because it would be mistaken for a request from a local client.
@@ -122,7 +122,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         if (caller.Restrict(ref request) is { } denial)
         {
             _denials.Log(_node, caller, "Watch", request.Filter is [var first, ..] ? first : request.Prefix);
-            Sender.Tell(_node.Encode(AdminReply.Denied(denial)), Self);
+            Sender.Tell(_node.Codec.Encode(AdminReply.Denied(denial)), Self);
         }
         else
             _hub.OnRequest(request, new ReplyTarget(new Watcher(Sender, caller.Principal.Credential)), now, caller.Requester);
@@ -148,7 +148,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             {
                 lastResponse = response;
                 lastVersion = version;
-                frame = _node.EncodeForVersion(response, version);
+                frame = _node.Codec.EncodeForVersion(response, version);
             }
             watcher.Actor.Tell(frame!, Self);
             if (address.HasGlobalScope && !_peers.IsReachable(address))
@@ -165,7 +165,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         _ticker ??= new AdaptiveTicker(Timers, BusyTickMs, IdleTickMs);
         _ticker.IsBusy = _hub.IsBusy;
         foreach (var (member, request) in _hub.PollRequests)
-            _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), Self);
+            _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Codec.Encode(request), Self);
         _hub.PollRequests.Clear();
         if (_hub.KeysToRead.Count > 0)
         {

@@ -92,7 +92,7 @@ public abstract class ConversationTestKit : TestKit
         where TActor : ActorBase
     {
         var settings = NodeSettings.From(ConfigurationFactory.ParseString($"firecloud.node = {member}").WithFallback(Settings));
-        _node = new NodeContext(settings, record: null, BootId, Logging.GetLogger(Sys, "node"), Time) { ClusterId = ClusterId };
+        _node = new NodeContext(settings, record: null, BootId, Logging.GetLogger(Sys, "node"), Time) { Shared = { ClusterId = ClusterId } };
         Peer[] peers =
         [
             .. Enumerable
@@ -109,7 +109,7 @@ public abstract class ConversationTestKit : TestKit
                     IsSendingLargeFrame = () => Congested.Contains(i),
                 }),
         ];
-        _node.SetPeerResolver(_ => peers);
+        _node.Shared.ResolvePeers = _ => [.. peers];
         _actor = ActorOfAsTestActorRef<TActor>(props(_node), Parent.Ref);
         // Wait until Akka's EventStreamUnsubscriber has started watching the actor. Otherwise, the unsubscriber's thread could
         // process the test's messages, and they would no longer run synchronously on the test thread.
