@@ -52,7 +52,7 @@ internal static class StartupChecks
         if (settings.Resp.Listen is { } resp)
         {
             await CheckAsync($"Cannot listen on TCP address {resp} (firecloud.resp.listen): ", () => ListenAsync(resp));
-            await CheckAsync("", () => Task.FromResult(RespServer.ComputeConnectionLimits(settings.Resp)));
+            await CheckAsync("", () => Task.FromResult(ClientAdmission.ComputeConnectionLimits(settings.Resp)));
         }
         sockets.ForEach(socket => socket.Dispose());
         return findings;

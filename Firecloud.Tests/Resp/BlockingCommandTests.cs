@@ -242,7 +242,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         await cluster.PartitionAsync([1], [0, 2]);
         await cluster.UntilAsync(1, status => !status.Serving);
         var response = client.ExecuteAsync("BZPOPMIN", "queue", "0.001");
-        await Polling.UntilAsync(() => cluster.Resp(1).Clients.Any(c => c.Session.LastCommand == "bzpopmin"));
+        await Polling.UntilAsync(() => cluster.Resp(1).Clients.Active.Any(c => c.Session.LastCommand == "bzpopmin"));
         Assert.Matches("^-LOADING", await other.ExecuteAsync("ZPOPMIN", "queue"));
         await cluster.PartitionAsync([1], [0, 2], heal: true);
         Assert.Equal("""["queue", "a", "1"]""", await response);
@@ -260,17 +260,17 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         {
             await worker.SendAsync(Encoding.ASCII.GetBytes($"{pop} queue 0\r\n"));
             await Polling.UntilAsync(() =>
-                cluster.Resp(1).Clients.Any(client => client.Session.LastCommand is "brpop" or "bzpopmin")
+                cluster.Resp(1).Clients.Active.Any(client => client.Session.LastCommand is "brpop" or "bzpopmin")
             );
             await cluster.UntilAsync(1, status => status.Counters["requestsPending"] > 0);
         }
         // A command that has only read so far ends with its connection.
         await Polling.UntilAsync(() =>
-            cluster.Resp(1).ClientCount == 1 || cluster.Resp(1).Clients.Any(client => client.HasInputEnded)
+            cluster.Resp(1).Clients.Count == 1 || cluster.Resp(1).Clients.Active.Any(client => client.HasInputEnded)
         );
 
         await cluster.PartitionAsync([1], [0, 2], heal: true);
-        await Polling.UntilAsync(() => cluster.Resp(1).ClientCount == 1);
+        await Polling.UntilAsync(() => cluster.Resp(1).Clients.Count == 1);
         Assert.Equal(":1", await observer.ExecuteAsync(count, "queue"));
     }
 

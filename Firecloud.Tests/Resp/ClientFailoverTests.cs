@@ -292,7 +292,7 @@ public sealed class ClientFailoverTests
         var server = await nodes.StartRespServerAsync(0);
         await using var client = await RespTestClient.ConnectAsync(server.Address.Port);
         await client.SendAsync("PING\r\nAUTH nobody "u8.ToArray());
-        await UntilAsync(() => server.Connections.Any(connection => connection.IsBusy));
+        await UntilAsync(() => server.Clients.Connections.Any(connection => connection.IsBusy));
 
         var input = server.Switchover.Observe(nodes.Node(0).Service, RedisListeners.None);
 

@@ -36,7 +36,7 @@ public sealed class ClosedConnectionTests : IAsyncLifetime
         _server = await RespServer.StartAsync(_cluster.System(0), _cluster.Node(0), time: _time);
         _client = await RespTestClient.ConnectAsync(_server.Address.Port);
         Assert.Equal("+PONG", await _client.ExecuteAsync("PING"));
-        _connection = _server.Clients.Single();
+        _connection = _server.Clients.Active.Single();
     }
 
     public async Task DisposeAsync()
@@ -113,7 +113,7 @@ public sealed class ClosedConnectionTests : IAsyncLifetime
             _client.Socket.Close(timeout: 0);
             await Polling.UntilAsync(() => _connection.HasInputEnded);
         }
-        await Polling.UntilAsync(() => _server.ClientCount == 0);
+        await Polling.UntilAsync(() => _server.Clients.Count == 0);
 
         await using var other = await _cluster.ConnectAsync();
         Assert.Equal(":3", await other.ExecuteAsync("INCR", "cheap"));

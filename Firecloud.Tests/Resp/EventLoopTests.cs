@@ -151,7 +151,7 @@ public sealed class EventLoopTests : IAsyncLifetime, IDisposable
             Assert.Equal("+OK", await reader.ReadLineAsync().WaitAsync(MaxWait));
             Assert.False(transport.WroteLastOnLoop);
         }
-        await Polling.UntilAsync(() => server.Clients.Single().IsWaiting);
+        await Polling.UntilAsync(() => server.Clients.Active.Single().IsWaiting);
         _client.Close(timeout: 0);
         Assert.False(await endedOnLoop.WaitAsync(MaxWait));
     }

@@ -44,7 +44,7 @@ public sealed class PipelineMemoryTests
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync(["RPUSH", "list", .. Enumerable.Repeat("x", 3000)]);
         await client.ExecuteAsync("PING");
-        var connection = cluster.Resp(0).Clients.Single();
+        var connection = cluster.Resp(0).Clients.Active.Single();
         var (key, selectedCount, reservedBytes) = ("list"u8.ToArray(), -1, 0L);
         var call = new CommandCall(connection, CommandTable.Find("COPY"u8.ToArray())!, [key]);
         RespPipeline pipeline = null!;
@@ -69,7 +69,7 @@ public sealed class PipelineMemoryTests
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("HELLO", "3");
         Assert.Equal("+OK", await client.ExecuteAsync("CLIENT", "TRACKING", "ON"));
-        var connection = cluster.Resp(0).Clients.Single();
+        var connection = cluster.Resp(0).Clients.Active.Single();
         List<StoreCommand> commands = [Plan(), Plan()];
         var pipeline = new RespPipeline(connection, commands, 0);
         var first = await Task.Run(() => EvaluateAsync(commands[0]));

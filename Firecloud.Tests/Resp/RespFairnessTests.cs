@@ -138,7 +138,7 @@ public sealed class RespFairnessTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("PING");
-        var (pool, flow) = (cluster.Resp(0).CommandReservations, cluster.Resp(0).Clients.Single().Account.Flow);
+        var (pool, flow) = (cluster.Resp(0).CommandReservations, cluster.Resp(0).Clients.Active.Single().Account.Flow);
         Assert.True(pool.TryAcquire(flow.Principal, pool.Capacity / 2));
         var longPipeline = client.PipelineAsync([.. Enumerable.Repeat<string[]>(["INCR", "n"], 100)]);
         await using var other = await cluster.ConnectAsync();
@@ -154,7 +154,7 @@ public sealed class RespFairnessTests
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("PING");
         var pool = cluster.Resp(0).KeyReservations;
-        var account = cluster.Resp(0).Clients.Single().Account;
+        var account = cluster.Resp(0).Clients.Active.Single().Account;
         string[] words = [.. Enumerable.Repeat("k", 1000)];
         Assert.True(pool.TryAcquire(account.Flow.Principal, pool.Capacity / 2));
 
@@ -176,7 +176,7 @@ public sealed class RespFairnessTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("PING");
-        var connection = cluster.Resp(0).Clients.Single();
+        var connection = cluster.Resp(0).Clients.Active.Single();
 
         var popped = client.ExecuteAsync(["BLPOP", .. Enumerable.Range(0, Keys).Select(i => $"k{i}"), "0"]);
 
@@ -195,7 +195,7 @@ public sealed class RespFairnessTests
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("PING");
         var pool = cluster.Resp(0).KeyReservations;
-        var account = cluster.Resp(0).Clients.Single().Account;
+        var account = cluster.Resp(0).Clients.Active.Single().Account;
 
         await client.SendAsync(
             RespClient.EncodeCommand(["EVAL_RO", "while true do end", "1000", .. Enumerable.Repeat("k", 1000)])
@@ -253,7 +253,7 @@ public sealed class RespFairnessTests
         await using var client = await cluster.ConnectAsync();
         var (server, value) = (cluster.Resp(0), new string('x', 1_000_000));
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", value));
-        var flow = server.Clients.Single().Account.Flow;
+        var flow = server.Clients.Active.Single().Account.Flow;
         foreach (var pool in new[] { server.InputReservations, server.Budget.Pool })
             Assert.True(await pool.TryAcquireAsync(flow, pool.Capacity / 2, MaxWait, CancellationToken.None));
         Assert.StartsWith("-BUSY Other large", await client.ExecuteAsync("SET", "new", value, "NX"), StringComparison.Ordinal);
@@ -269,7 +269,7 @@ public sealed class RespFairnessTests
         await using var reset = await cluster.ConnectAsync();
         Assert.Equal(["+PONG", "+PONG"], [await halfClosed.ExecuteAsync("PING"), await reset.ExecuteAsync("PING")]);
         var server = cluster.Resp(0);
-        var connections = server.Clients.ToArray();
+        var connections = server.Clients.Active.ToArray();
         using (await OccupyAsync(server.Work))
         {
             await reset.SendAsync(RespClient.EncodeCommand("LCS", "a", "b"));
@@ -283,7 +283,7 @@ public sealed class RespFairnessTests
         Assert.StartsWith("-ERR LCS was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
         Assert.StartsWith("-ERR INFO was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
         Assert.Equal("+OK", await halfClosed.ReadAsync());
-        await Polling.UntilAsync(() => server.ClientCount == 0 && server.Work.Count == 0);
+        await Polling.UntilAsync(() => server.Clients.Count == 0 && server.Work.Count == 0);
     }
 
     [Fact]
@@ -293,7 +293,7 @@ public sealed class RespFairnessTests
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
         var server = cluster.Resp(0);
-        var connection = Assert.Single(server.Clients);
+        var connection = Assert.Single(server.Clients.Active);
         using (await OccupyAsync(server.Work))
         {
             await client.SendAsync("LCS a b\r\n"u8.ToArray());

@@ -67,7 +67,7 @@ public sealed class RespFloodTests
         var change = new WatchEvent(WatchEventKind.Set, "h", await PutAndGetAsync());
         using (await OccupyAsync(server.Work))
         {
-            server.Clients.Single().Notifications.OnWatchEvent("h", change);
+            server.Clients.Active.Single().Notifications.OnWatchEvent("h", change);
             await Polling.UntilAsync(() => server.Work.Count == 1);
         }
         Assert.Contains(value, await watcher.ReadAsync(), StringComparison.Ordinal);

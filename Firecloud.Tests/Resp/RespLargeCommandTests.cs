@@ -74,10 +74,10 @@ public sealed class RespLargeCommandTests
             Assert.StartsWith("-ERR", await failed.ExecuteAsync("SET", "k", Megabyte, "INVALID"), StringComparison.Ordinal);
             await Polling.UntilAsync(() => server.Work.Count == 2);
             Assert.Equal("+OK", await valid.ExecuteAsync("SET", "k", Megabyte));
-            foreach (var connection in server.Clients)
+            foreach (var connection in server.Clients.Active)
                 connection.Abort("The test closes the connection.");
         }
-        await Polling.UntilAsync(() => server.ClientCount == 0 && server.Work.Count == 0);
+        await Polling.UntilAsync(() => server.Clients.Count == 0 && server.Work.Count == 0);
         var occupation = await OccupyAsync(server.Work);
         await using var next = await cluster.ConnectAsync();
         using (occupation)
@@ -123,7 +123,7 @@ public sealed class RespLargeCommandTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 64 MiB", 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", new string('x', 2048)));
-        var connection = cluster.Resp(0).Clients.Single();
+        var connection = cluster.Resp(0).Clients.Active.Single();
         await client.PipelineAsync([
             ["MULTI"],
             .. Enumerable.Repeat(new[] { "GET", "k" }, 32),

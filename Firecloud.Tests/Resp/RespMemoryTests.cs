@@ -176,7 +176,7 @@ public sealed class RespMemoryTests
                 await Polling.UntilAsync(() => cluster.Resp(0).Counters.Evicted >= i, "the server has read the command");
             }
             // The 8 MiB limit leaves room for only the well-behaved client and one greedy client.
-            await Polling.UntilAsync(() => cluster.Resp(0).ClientCount == 2, "clients above the memory limit are evicted");
+            await Polling.UntilAsync(() => cluster.Resp(0).Clients.Count == 2, "clients above the memory limit are evicted");
             await Polling.UntilAsync(
                 () => greedy.Any(g => g.Socket.Available > 0),
                 "an evicted client receives an error message"
@@ -236,9 +236,9 @@ public sealed class RespMemoryTests
                 await greedy[^1].SendAsync(request);
             }
             await Polling.UntilAsync(
-                () => cluster.Resp(0).Counters.Evicted >= 2 && cluster.Resp(0).ClientCount <= 3,
+                () => cluster.Resp(0).Counters.Evicted >= 2 && cluster.Resp(0).Clients.Count <= 3,
                 () =>
-                    $"clients above the memory limit are evicted ({cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).ClientCount} connected, {cluster.Resp(0).Budget.Memory.Bytes} bytes in use)"
+                    $"clients above the memory limit are evicted ({cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).Clients.Count} connected, {cluster.Resp(0).Budget.Memory.Bytes} bytes in use)"
             );
             Assert.Equal(1_000_002, (await wellBehaved.ExecuteAsync("GET", "k")).Length);
         }

@@ -328,7 +328,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         Assert.Contains("firecloud.security.users", text, StringComparison.Ordinal);
         Assert.EndsWith("\r\n", text, StringComparison.Ordinal);
         Assert.Equal(1, cluster.Resp(0).Counters.Rejected);
-        Assert.Equal(0, cluster.Resp(0).ClientCount);
+        Assert.Equal(0, cluster.Resp(0).Clients.Count);
     }
 
     private sealed record DuplexPipe(PipeReader Input, PipeWriter Output) : IDuplexPipe;

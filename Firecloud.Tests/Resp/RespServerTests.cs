@@ -167,7 +167,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
             .SelectMany(b => b)
             .ToArray();
         await slow.SendAsync(gets);
-        await Polling.UntilAsync(() => cluster.Resp(0).ClientCount <= 1, "The server did not disconnect the slow client.", 30);
+        await Polling.UntilAsync(() => cluster.Resp(0).Clients.Count <= 1, "The server did not disconnect the slow client.", 30);
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
     }
 

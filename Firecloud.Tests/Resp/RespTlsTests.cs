@@ -79,7 +79,7 @@ public sealed class RespTlsTests : IDisposable
         var responses = await client.PipelineAsync([.. values.Select(value => new[] { "ECHO", value })]);
         Assert.Equal(values.Select(value => $"\"{value}\""), responses);
         client.Socket.Close(timeout: 0);
-        await Polling.UntilAsync(() => cluster.Resp(0).ClientCount == 0);
+        await Polling.UntilAsync(() => cluster.Resp(0).Clients.Count == 0);
     }
 
     [Fact]

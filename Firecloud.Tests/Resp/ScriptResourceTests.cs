@@ -131,7 +131,7 @@ public sealed class ScriptResourceTests
         await using var client = await cluster.ConnectAsync();
         Assert.Equal(":1", await client.EvalAsync("return 1"));
         var server = cluster.Resp(0);
-        var account = server.Clients.Single().Account;
+        var account = server.Clients.Active.Single().Account;
         await client.SendAsync(RespClient.EncodeCommand("EVAL", "local s = ('x'):rep(2e6) while true do end", "0"));
         await Polling.UntilAsync(() => account.Usage > 2_000_000);
         using var occupation = await RespFairnessTests.OccupyAsync(server.Work);

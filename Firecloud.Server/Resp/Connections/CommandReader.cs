@@ -12,7 +12,7 @@ namespace Firecloud.Server.Resp.Connections;
 /// Input and output are reserved from separate pools, and a connection never waits for input memory while it holds output memory,
 /// so connections cannot deadlock.
 /// </remarks>
-internal sealed class CommandReader(ClientInput input, RespServer server, ClientAccount account)
+internal sealed class CommandReader(ClientInput input, ServerContext server, ClientAccount account)
 {
     private const int MaxUnreservedCommands = 32;
     private const int MaxUnreservedKeys = 64;
@@ -21,9 +21,9 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
     private const int MaxShortArguments = 4;
 
     private readonly RespParser _parser = new(server.Settings.MaxQueryBytes, CommandTable.SizeRule);
-    private readonly MemoryReservation _largeCommand = new(account, server.InputReservations);
-    private readonly MemoryReservation _longPipeline = new(account, server.CommandReservations);
-    private readonly MemoryReservation _manyKeys = new(account, server.KeyReservations);
+    private readonly MemoryReservation _largeCommand = new(account, server.Memory.InputReservations);
+    private readonly MemoryReservation _longPipeline = new(account, server.Memory.CommandReservations);
+    private readonly MemoryReservation _manyKeys = new(account, server.Memory.KeyReservations);
     private long _keyBytes; // The memory of _manyKeys, which stays charged if slow commands outlast the reservation.
     private long _chargedBytes;
     private long _unparsedBytes;

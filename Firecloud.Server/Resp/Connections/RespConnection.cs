@@ -68,7 +68,7 @@ internal sealed class RespConnection : IClientContext
         };
         context.Features.Set(Account);
         _input = new ClientInput(context.Transport.Input);
-        _reader = new CommandReader(_input, server, Account);
+        _reader = new CommandReader(_input, server.Context, Account);
         _writer = new RespWriter(context.Transport.Output);
         _output = new ClientOutput(this, context, _input, _reader, _writer, _eviction.Token);
         Meter = new CommandMeter(server.Node.Load);
@@ -83,7 +83,7 @@ internal sealed class RespConnection : IClientContext
         );
     }
 
-    public ServerContext Server => _server;
+    public ServerContext Server => _server.Context;
 
     public RespSession Session { get; }
 

@@ -43,14 +43,14 @@ internal sealed class SwitchAnnouncer(RespServer server)
         {
             await Task.Delay(StackExchangeRules.CheckRequestInterval, stopping);
             // During a check, the client spreads its commands over several nodes. A pause would prolong that.
-            if (server.Switchover.Pause is null && server.Connections.Any(client => client.Session.StackExchange.NeedsCheck))
+            if (server.Switchover.Pause is null && server.Clients.Connections.Any(client => client.Session.StackExchange.NeedsCheck))
                 Send(StackExchangeRules.CheckRequest, ListenerMode.Standalone);
         }
     }
 
     private void Send(ChannelMessage message, ListenerMode mode)
     {
-        foreach (var client in server.Connections.Where(client => client.Session.Mode == mode))
+        foreach (var client in server.Clients.Connections.Where(client => client.Session.Mode == mode))
             client.Notifications.Announce(message);
     }
 }

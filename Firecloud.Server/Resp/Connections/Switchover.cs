@@ -30,7 +30,7 @@ internal sealed class Switchover(RespServer server, ConnectionDrain drain)
 
     private static long NowMs => TimeProvider.System.MonotonicMs();
 
-    private IEnumerable<RespConnection> DataConnections => server.Connections.Where(client => !client.Session.IsSentinel);
+    private IEnumerable<RespConnection> DataConnections => server.Clients.Connections.Where(client => !client.Session.IsSentinel);
 
     /// <summary>Runs both state machines until the server stops, with the node's <see cref="ServiceView"/> as input.</summary>
     public async Task RunAsync(RedisListeners listeners, CancellationToken stopping)
@@ -93,7 +93,7 @@ internal sealed class Switchover(RespServer server, ConnectionDrain drain)
             HasRunningCommands = clients.Exists(client => client is { IsBusy: true, IsDelayedByClient: false }),
             HasLateFollowers =
                 hasSentinel && clients.Exists(client => client.Session.IsBlocked || StackExchangeRules.AppliesTo(client.Session)),
-            HasSentinelClients = server.Connections.Any(client => client is { Session.IsSentinel: true, User: not null }),
+            HasSentinelClients = server.Clients.Connections.Any(client => client is { Session.IsSentinel: true, User: not null }),
         };
     }
 
@@ -139,7 +139,7 @@ internal sealed class Switchover(RespServer server, ConnectionDrain drain)
                     client.DrainAfterNextResponse();
                 break;
             case DrainState.Closing or DrainState.ClosingSentinel:
-                foreach (var client in drain.State == DrainState.Closing ? DataConnections : server.Connections)
+                foreach (var client in drain.State == DrainState.Closing ? DataConnections : server.Clients.Connections)
                     client.Drain();
                 break;
             case DrainState.Closed:

@@ -39,7 +39,7 @@ internal sealed class TopologyTracker(RespServer server, string address)
         if (previous is null || GetPrimaries(previous).SequenceEqual(GetPrimaries(topology)))
             return;
         // A failed primary sends no redirect, so StackExchange.Redis would wait for its periodic check.
-        foreach (var client in server.Connections.Where(client => client.Session.IsCluster))
+        foreach (var client in server.Clients.Connections.Where(client => client.Session.IsCluster))
             client.Notifications.Announce(StackExchangeRules.CheckRequest);
     }
 }

@@ -71,3 +71,15 @@ internal interface IClientContext : IPushClient
     /// </summary>
     void AddResponseElement(CommandCall element);
 }
+
+/// <summary>The connected clients of a server.</summary>
+internal interface IClientTable
+{
+    int Count { get; }
+
+    /// <summary>Gets a live view of the connections of all listeners, in no particular order.</summary>
+    IEnumerable<IClientContext> Connections { get; }
+
+    /// <summary>Gets the connections that have not been aborted, ordered by client ID.</summary>
+    IEnumerable<IClientContext> Active { get; }
+}

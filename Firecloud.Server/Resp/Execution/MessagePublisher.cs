@@ -51,7 +51,7 @@ internal static class MessagePublisher
         try
         {
             await client.Account.PayDebtAsync();
-            var pool = client.Server.PublishReservations;
+            var pool = client.Server.Memory.PublishReservations;
             return await pool.TryAcquireAsync(client.Account.Flow, bytes, Timeout.InfiniteTimeSpan, client.Account.Terminated);
         }
         catch (OperationCanceledException)
@@ -77,7 +77,7 @@ internal static class MessagePublisher
         }
         finally
         {
-            server.PublishReservations.Release(user, bytes);
+            server.Memory.PublishReservations.Release(user, bytes);
         }
     }
 }

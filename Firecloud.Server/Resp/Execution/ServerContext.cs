@@ -16,12 +16,12 @@ using Firecloud.Server.Resp.Scripts;
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>The part of the Redis server that commands use: the node, the settings and the state that clients share.</summary>
-internal abstract class ServerContext
+internal sealed class ServerContext
 {
     private readonly ConcurrentDictionary<string, UserScripts> _scripts = new(StringComparer.Ordinal);
     private readonly ConcurrentDictionary<string, WaitQueues> _waitQueues = new(StringComparer.Ordinal);
 
-    protected ServerContext(ActorSystem system, FirecloudNode node, UserRegistry users, TimeProvider time)
+    public ServerContext(ActorSystem system, FirecloudNode node, UserRegistry users, TimeProvider time)
     {
         Node = node;
         Settings = node.Settings.Resp;
@@ -31,10 +31,9 @@ internal abstract class ServerContext
         Log = Logging.GetLogger(system, "resp");
         Warnings = new ClientWarnings(Log, time);
         Work = new FairWorkQueue(node.Contention, system.Time());
-        var output = MemoryReservation.CreatePool(Settings.MemoryBytes / 4, time);
+        Memory = new RespMemory(Settings, time);
         var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
-        Budget = new ClientBudget(Work, new MemoryLimit(Settings.MemoryBytes), output, timeout, time);
-        PublishReservations = MemoryReservation.CreatePool(Math.Min(Settings.MemoryBytes / 4, 8 << 20), time);
+        Budget = new ClientBudget(Work, new MemoryLimit(Settings.MemoryBytes), Memory.OutputReservations, timeout, time);
         Channels = new ChannelHub(Work, node.Counters);
         ScanAnchors = new ScanAnchors(node);
         Groups = new GroupExecutor(this);
@@ -52,12 +51,11 @@ internal abstract class ServerContext
     /// <summary>
     /// Gets the maximum number of concurrent clients. This is below the configured value if descriptors or memory are scarce.
     /// </summary>
-    public int MaxClients { get; protected init; }
+    public required int MaxClients { get; init; }
 
     public ClientBudget Budget { get; }
 
-    /// <summary>Gets the pool that limits the total size of in-flight PUBLISH messages, in bytes.</summary>
-    public FairSemaphore PublishReservations { get; }
+    public RespMemory Memory { get; }
 
     /// <summary>Gets the queue that fairly schedules the expensive work of all connections and notification delivery.</summary>
     public FairWorkQueue Work { get; }
@@ -96,24 +94,18 @@ internal abstract class ServerContext
     /// <summary>Gets the random ID by which clients and monitors detect a restart.</summary>
     public string RunId { get; } = RandomNumberGenerator.GetHexString(40, lowercase: true);
 
-    /// <summary>Gets the endpoint that the server listens on.</summary>
-    public IPEndPoint Address { get; protected set; } = new(IPAddress.None, 0);
+    /// <summary>Gets or sets the endpoint that the server listens on.</summary>
+    public IPEndPoint Address { get; set; } = new(IPAddress.None, 0);
 
     /// <summary>Gets a token that is canceled when the server stops.</summary>
-    public abstract CancellationToken Stopping { get; }
+    public required CancellationToken Stopping { get; init; }
 
-    /// <summary>Gets the connected clients, ordered by client ID. Aborted connections are excluded.</summary>
-    public abstract IEnumerable<IClientContext> Clients { get; }
-
-    /// <summary>Gets a live view of the connections of all listeners, in no particular order.</summary>
-    public abstract IEnumerable<IClientContext> Connections { get; }
-
-    public abstract int ClientCount { get; }
+    public required IClientTable Clients { get; init; }
 
     public ClientWarnings Warnings { get; }
 
-    /// <summary>Returns the definition of a command, or null if the name is unknown.</summary>
-    public abstract CommandSpec? FindCommand(ReadOnlySpan<byte> name);
+    /// <summary>Gets the function that returns the definition of a command, or null if the name is unknown.</summary>
+    public required Func<ReadOnlySpan<byte>, CommandSpec?> FindCommand { get; init; }
 
     /// <summary>Returns the scripts of a session's user.</summary>
     public UserScripts GetScripts(RespSession session) =>
@@ -129,7 +121,7 @@ internal abstract class ServerContext
     public WaitQueues GetWaitQueues(RespSession session) =>
         _waitQueues.GetOrAdd(session.User!.Name, static (user, server) => new WaitQueues(server, user), this);
 
-    protected void StopServices()
+    public void StopServices()
     {
         Audit.LogRefusalCounts();
         Work.Dispose();

@@ -72,7 +72,7 @@ internal sealed class StackExchangeRules
 
     // A client that knows only this node would have no server left for its writes.
     private static bool UsesSentinel(CommandCall call) =>
-        call.Server.Connections.Any(other => other.Session.IsSentinel && other.Session.HasSameHost(call.Session));
+        call.Server.Clients.Connections.Any(other => other.Session.IsSentinel && other.Session.HasSameHost(call.Session));
 
     private bool ShouldReportReplica(ServiceView view, RespSession session)
     {

@@ -142,7 +142,7 @@ internal static class ClientCommand
 
     private static ResponseWriter List(CommandCall call)
     {
-        var clients = call.Server.Clients;
+        var clients = call.Server.Clients.Active;
         if (call.Count > 2)
         {
             if (call.Is(2, "TYPE") && call.Count == 4)
@@ -176,7 +176,7 @@ internal static class ClientCommand
     {
         if (call.Count == 3)
         {
-            var target = call.Server.Clients.FirstOrDefault(c => $"{c.Session.RemoteEndPoint}" == call.Text(2));
+            var target = call.Server.Clients.Active.FirstOrDefault(c => $"{c.Session.RemoteEndPoint}" == call.Text(2));
             if (target is null)
                 return Fail("ERR No such client");
             CloseClient(call, target);
@@ -226,7 +226,7 @@ internal static class ClientCommand
                     return Fail(RespErrors.Syntax);
             }
         }
-        var targets = call.Server.Clients.Where(c => (!skipSelf || c != call.Client) && filters.TrueForAll(f => f(c))).ToList();
+        var targets = call.Server.Clients.Active.Where(c => (!skipSelf || c != call.Client) && filters.TrueForAll(f => f(c))).ToList();
         foreach (var client in targets)
             CloseClient(call, client);
         return writer => writer.Integer(targets.Count);

@@ -111,7 +111,7 @@ internal static class RespInfo
             "server" => GetServerFields(call, server),
             "clients" =>
             [
-                ("connected_clients", server.ClientCount),
+                ("connected_clients", server.Clients.Count),
                 ("maxclients", server.MaxClients),
                 ("blocked_clients", server.Counters.BlockedClients),
             ],
