@@ -41,7 +41,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
             return;
         }
         var member = node
-            .Others.Select(peer => peer.Coordinator.Path.Parent)
+            .Peers.Others.Select(peer => peer.Coordinator.Path.Parent)
             .FirstOrDefault(path => $"{path.Address.Host}:{path.Address.Port}" == request.Member);
         if (member is null)
             return;

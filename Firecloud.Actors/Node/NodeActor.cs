@@ -112,6 +112,7 @@ internal sealed class NodeActor : UntypedActor
     {
         var system = (ExtendedActorSystem)Context.System;
         var fastPath = FrameFastPath.For(system);
+        _node.Shared.ResolvePeer = (member, slot) => slot == _node.Self ? Peer.Vacant : ResolvePeer(system, member);
         _events = Context.ActorOf(Props.Create(() => new NodeEventsActor(_node.Configuration, _node.Self)), "events");
         // A disk-backed replica must not run on the network receive thread. A slow disk read could block that thread until the
         // other members consider this node failed.
@@ -155,9 +156,7 @@ internal sealed class NodeActor : UntypedActor
                 .WithDispatcher(FrameFastPath.InlineDispatcherId),
             ActorNames.Clients
         );
-        var local = new Peer(replica, coordinator, ActorRefs.Nobody, master, watch) { Ranges = ranges, PubSub = pubSub };
-        _node.Shared.ResolvePeers = configuration =>
-            [.. configuration.Members.Select((member, slot) => slot == _node.Self ? local : ResolvePeer(system, member))];
+        _node.Shared.LocalPeer = new Peer(replica, coordinator, ActorRefs.Nobody, master, watch) { Ranges = ranges, PubSub = pubSub };
         _coordinatorCreated.TrySetResult(coordinator);
         _membership = Context.ActorOf(
             Props

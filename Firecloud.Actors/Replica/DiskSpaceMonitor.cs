@@ -105,7 +105,7 @@ internal sealed class DiskSpaceMonitor(
     {
         var previous = _space;
         _space = space;
-        Node.Space = space;
+        Node.Shared.Space = space;
         var isFirst = ReferenceEquals(previous, SpaceReport.None);
         if (isFirst || (space != previous && (HasSpaceToReclaim(space) || HasSpaceToReclaim(previous))))
             supervisor.Tell(new StoreSpaceChanged(space), ActorRefs.NoSender);
@@ -140,8 +140,8 @@ internal sealed class DiskSpaceMonitor(
             return;
         var report = new CacheSpace(Node.Self, SpacePolicy.GetCacheFreeBytes(space), isFull);
         Node.Peers[Node.Self].Coordinator.Tell(report, ActorRefs.NoSender);
-        foreach (var peer in Node.Others)
-            Node.EncodeToSend(report).SendTo(peer.Coordinator, ActorRefs.NoSender);
+        foreach (var peer in Node.Peers.Others)
+            Node.Codec.EncodeToSend(report).SendTo(peer.Coordinator, ActorRefs.NoSender);
     }
 
     private void LogFullChanged(StoreStatus status)

@@ -41,12 +41,12 @@ internal sealed class TransferAuthorizer(
         if (Caller.Identify(node, system, backup, frame) is not { Principal.MayBackUp: true })
             return false;
         // Check the cluster ID. If this address once belonged to another cluster, that cluster's backups may still contact it.
-        if (request.ClusterId == node.Configuration.GetClusterId(node.ClusterId))
-            replica.OnSnapshotRequest(request, node.Time.MonotonicMs(), node.ClusterTime.EarliestMs, Respond);
+        if (request.ClusterId == node.Configuration.GetClusterId(node.Shared.ClusterId))
+            replica.OnSnapshotRequest(request, node.Time.MonotonicMs(), node.Shared.ClusterTime.EarliestMs, Respond);
         else
             Respond(new(IsDone: false));
         return true;
 
-        void Respond(SnapshotResponse response) => backup.Tell(getNode().Encode(response), ActorRefs.NoSender);
+        void Respond(SnapshotResponse response) => backup.Tell(getNode().Codec.Encode(response), ActorRefs.NoSender);
     }
 }

@@ -53,23 +53,21 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
 }
 
 /// <summary>The actors of each member in one epoch, by member index. The entry for this node holds local references.</summary>
-/// <remarks>
-/// Until the supervisor has created the local actors, every position is vacant. A message is then lost, as on the network.
-/// </remarks>
 internal sealed class PeerTable(Configuration configuration, int self, SharedNodeState shared) : IReadOnlyList<Peer>
 {
     private readonly HashSet<(string Host, int Port)> _cellAddresses =
     [
         .. configuration.Placement.Map.LiveCells.SelectMany(cell => cell.Members).Select(member => (member.Host, member.Port)),
     ];
-    private Peer[]? _resolved;
 
     public int Count => configuration.Members.Count;
 
     /// <summary>Gets the actors of all other members, skipping unused positions in the member list.</summary>
-    public IEnumerable<Peer> Others => this.Where((peer, member) => member != self && peer != Peer.Vacant);
+    public IReadOnlyList<Peer> Others => field ??= [.. Remote.Where((peer, member) => member != self && peer != Peer.Vacant)];
 
-    public Peer this[int member] => (_resolved ??= shared.ResolvePeers?.Invoke(configuration))?[member] ?? Peer.Vacant;
+    private Peer[] Remote => field ??= [.. configuration.Members.Select(shared.ResolvePeer)];
+
+    public Peer this[int member] => member == self ? shared.LocalPeer : Remote[member];
 
     /// <summary>
     /// Returns true if the address belongs to another member of the cluster. This does not authenticate a sender, for which

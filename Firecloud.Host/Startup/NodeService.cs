@@ -131,7 +131,7 @@ internal sealed class NodeService(
         );
         if (resp is not null)
         {
-            var restriction = resp.AcceptsRemoteClients ? "" : " (local clients only)";
+            var restriction = resp.Admission.AcceptsRemoteClients ? "" : " (local clients only)";
             _log.LogInformation(322, "Listening for Redis clients on {Address}{Restriction}.", resp.Address, restriction);
         }
         if (resp?.ClusterAddress is { } clusterAddress)

@@ -30,7 +30,7 @@ public sealed class ClusterHealthTests
         );
 
         var server = await cluster.StartRespServerAsync(1);
-        var info = await RespInfo.GetFirecloudFieldsAsync(server);
+        var info = await RespInfo.GetFirecloudFieldsAsync(server.Context);
         Assert.Contains(("members", (object)4), info);
         Assert.Contains(("members_reachable", (object)3), info);
         Assert.Contains(("members_voting", (object)3), info);

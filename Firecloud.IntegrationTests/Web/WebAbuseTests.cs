@@ -108,7 +108,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
                 output.WriteLine($"  {Stopwatch.GetElapsedTime(started).TotalMilliseconds:0} ms");
             }
         }
-        await Polling.UntilAsync(() => server.Clients.Connections.Count <= 1);
+        await Polling.UntilAsync(() => server.Connections.Count <= 1);
     }
 
     // Adds the query that selects the large value. The queries differ, because each endpoint rejects unknown parameters.

@@ -119,7 +119,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     /// <see cref="NeedsRenewals"/>. Its results do not matter. This method is thread-safe.
     /// </summary>
     public Phase CreateRenewal() =>
-        new(Array.ConvertAll(_locksToRenew, held => (held.Key, new CheckOperation(held.Version))), timeoutMs)
+        new(Array.ConvertAll(_locksToRenew, held => (held.Key, (Operation)new CheckOperation(held.Version))), timeoutMs)
         {
             IsUrgent = true,
         };

@@ -367,7 +367,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         {
             var keys = GetPhaseKeys(all, first);
             var requests = Array.ConvertAll(keys, key =>
-                (key.Key, new CheckOperation(key.Read.Chosen, isEvaluated && key.MustSettle(context.Rules)))
+                (key.Key, (Operation)new CheckOperation(key.Read.Chosen, isEvaluated && key.MustSettle(context.Rules)))
             );
             var check = new Phase(requests, RemainingUntilCommitMs) { IsUrgent = true, IsCancellable = true };
             yield return check;

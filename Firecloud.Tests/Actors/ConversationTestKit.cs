@@ -109,7 +109,8 @@ public abstract class ConversationTestKit : TestKit
                     IsSendingLargeFrame = () => Congested.Contains(i),
                 }),
         ];
-        _node.Shared.ResolvePeers = _ => [.. peers];
+        _node.Shared.ResolvePeer = (_, slot) => peers[slot];
+        _node.Shared.LocalPeer = peers[_node.Self];
         _actor = ActorOfAsTestActorRef<TActor>(props(_node), Parent.Ref);
         // Wait until Akka's EventStreamUnsubscriber has started watching the actor. Otherwise, the unsubscriber's thread could
         // process the test's messages, and they would no longer run synchronously on the test thread.
@@ -119,7 +120,7 @@ public abstract class ConversationTestKit : TestKit
         SetReachable(0, 1, 2, 3);
     }
 
-    private protected Frame Encode(object message) => _node.Encode(message);
+    private protected Frame Encode(object message) => _node.Codec.Encode(message);
 
     /// <summary>Sends an unencoded message to the actor under test, as another actor on the same node would.</summary>
     private protected void SendLocal(object message, PeerProbe? from = null) => _actor.Tell(message, from?.Ref);
@@ -197,6 +198,6 @@ public abstract class ConversationTestKit : TestKit
 
     private object Decode(object message) =>
         message is not Frame frame ? message
-        : _node.TryDecode(frame, out var decoded) ? decoded
+        : _node.Codec.TryDecode(frame, out var decoded) ? decoded
         : throw new InvalidOperationException($"The frame is not a valid message of epoch {Membership.Configuration.Epoch}.");
 }

@@ -91,7 +91,7 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
             return Props.Create(() => new MembershipActor(context, store, false));
         });
         var settings = new MembershipSettings(node.Self, node.Settings.Address, node.Settings.Limits, node.Settings.Health, 1);
-        var tracker = new MembershipTracker(settings, node.Record, store, [], node.Clock);
+        var tracker = new MembershipTracker(settings, node.Record, store, [], node.Shared.Clock);
         var fingerprint = ClusterBootstrap.GetFingerprint(node.Configuration);
         var id = Store.Identity.ClusterId;
 

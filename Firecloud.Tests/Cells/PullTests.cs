@@ -77,7 +77,7 @@ public sealed class PullTests
         _target.Submit(1, Operation.Get, MovedKey);
         _target.DeliverAll();
         var owner = _target.Proposer.GetOwner(MovedShard);
-        owner.BecomeOwner();
+        _target.Proposer.Context.Cell.Take(owner);
         _target.Flush();
         _target.DeliverAll();
 
@@ -163,7 +163,7 @@ public sealed class PullTests
     {
         _source.Proposer.Context.Reachability.DiskFullMembers = [0, 1, 2, 3];
         var owner = _source.Proposer.GetOwner(PinnedShard);
-        owner.BecomeOwner();
+        _source.Proposer.Context.Cell.Take(owner);
 
         _source.Submit(
             Make.Request(1, Operation.CompareAndSet(RecordVersion.None, [1]), owner.Ballot, key: ConfigurationRecord.Key)

@@ -8,24 +8,20 @@ namespace Firecloud.Tests.Node;
 
 public sealed class NodeContextTests
 {
-    // Regression test: a node crashed on restart if its master actor read the peer references before the supervisor had set them.
     [Fact]
-    public void Peers_property_blocks_until_the_peer_resolver_is_set()
+    public void Actor_that_starts_before_its_siblings_finds_them_later_and_never_waits()
     {
         var config = ConfigurationFactory.ParseString(
             "firecloud.node = 0\nfirecloud.members = [\"a:1\", \"b:1\"]\nfirecloud.votes = [1, 1]"
         );
         var node = new NodeContext(NodeSettings.From(config), record: null, boot: 1, NoLogger.Instance, TimeProvider.System);
         var nextEpoch = node.WithConfiguration(node.Record);
-        var peersSeen = -1;
-        var actor = new Thread(() => peersSeen = node.Peers.Count);
-        actor.Start();
-        while ((actor.ThreadState & (ThreadState.WaitSleepJoin | ThreadState.Stopped)) == 0)
-            Thread.Yield();
+        Assert.Same(Peer.Vacant, node.Peers[0]);
 
-        node.SetPeerResolver(configuration => [.. configuration.Members.Select(_ => Peer.Vacant)]);
+        var local = Peer.Vacant with { IsCongested = () => true };
+        node.Shared.LocalPeer = local;
 
-        actor.Join();
-        Assert.Equal((2, 2), (peersSeen, nextEpoch.Peers.Count));
+        Assert.Same(local, node.Peers[0]);
+        Assert.Same(local, nextEpoch.Peers[0]);
     }
 }

@@ -278,7 +278,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
     public async Task Blocked_connection_is_closed_when_its_input_exceeds_the_query_buffer()
     {
         var client = await BlockAsync("BLPOP @ 0");
-        await client.SendAsync(new byte[_server.Settings.MaxQueryBytes + 1]);
+        await client.SendAsync(new byte[_server.Context.Settings.MaxQueryBytes + 1]);
         Assert.Null(await client.ReadAsync());
     }
 
@@ -358,7 +358,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
 
     private Task<string> ProduceAsync(string command) => _producer.ExecuteAsync(Bind(command).Split(' '));
 
-    private Task UntilBlockedAsync(int count) => Polling.UntilAsync(() => _server.Counters.BlockedClients == count);
+    private Task UntilBlockedAsync(int count) => Polling.UntilAsync(() => _server.Context.Counters.BlockedClients == count);
 
     private async Task<string?> ReadWhileTickingAsync(RespTestClient client)
     {
@@ -381,7 +381,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
 
     private async Task<RespTestClient> BlockAsync(string commands, int protocol = 2)
     {
-        var (client, blocked) = (await ConnectAsync("app", protocol), _server.Counters.BlockedClients);
+        var (client, blocked) = (await ConnectAsync("app", protocol), _server.Context.Counters.BlockedClients);
         await client.SendAsync(Encode(commands));
         await UntilBlockedAsync(blocked + 1);
         return client;

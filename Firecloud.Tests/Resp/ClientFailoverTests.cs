@@ -33,7 +33,7 @@ public sealed class ClientFailoverTests
             subscriber = await cluster.ConnectAsync(0);
         await subscriber.ExecuteAsync("SUBSCRIBE", "news");
         await worker.SendAsync("BRPOP jobs 0\r\n"u8.ToArray());
-        await UntilAsync(() => cluster.Servers[0].Resp!.Counters.BlockedClients == 1);
+        await UntilAsync(() => cluster.Servers[0].Resp!.Context.Counters.BlockedClients == 1);
 
         await cluster.Nodes.PartitionAsync([0], [1, 2, 3]);
 
@@ -65,7 +65,7 @@ public sealed class ClientFailoverTests
             "firecloud.resp { sentinel.listen = \"\", cluster.listen = \"127.0.0.1:0\" }"
         );
         var addresses = Array.ConvertAll(cluster.Servers, server => server.Resp!.ClusterAddress!);
-        await UntilAsync(() => cluster.Servers[0].Resp!.Topology!.IsPrimary);
+        await UntilAsync(() => cluster.Servers[0].Resp!.Context.Topology!.IsPrimary);
         await using RespTestClient client = await RespTestClient.ConnectAsync(addresses[0].Port);
         var response = await client.ExecuteAsync("INCR", "foo");
 
@@ -242,7 +242,7 @@ public sealed class ClientFailoverTests
             await UntilAsync(() => counters.Min() > target || clients.IsCompleted);
             await cause();
             await clients;
-            await UntilAsync(() => cluster.Servers[from].Resp!.ClientCount == 0);
+            await UntilAsync(() => cluster.Servers[from].Resp!.Context.ClientCount == 0);
             Assert.Matches($" {cluster.Servers[to].RespEndPoint!.Port}\"]$", await announcement);
             await using var reader = await cluster.ConnectAsync(to);
             foreach (var (index, value) in counters.Index())
@@ -273,7 +273,7 @@ public sealed class ClientFailoverTests
         await client.SendAsync(RespClient.EncodeCommand(["PSUBSCRIBE", .. patterns]));
         foreach (var _ in patterns)
             await client.ReadAsync();
-        var connection = cluster.Servers[0].Resp!.Connections.Single(each => each.Notifications.PatternCount > 0);
+        var connection = cluster.Servers[0].Resp!.Context.Connections.Single(each => each.Notifications.PatternCount > 0);
 
         connection.Notifications.Announce(SentinelCommands.CreateSwitchMessages("name", "a:1", "b:2")[0]);
 

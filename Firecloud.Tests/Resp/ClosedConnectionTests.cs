@@ -24,7 +24,7 @@ public sealed class ClosedConnectionTests : IAsyncLifetime
     private RespTestClient _client = null!;
     private RespConnection _connection = null!;
 
-    private UserScripts Scripts => _server.GetScripts(_connection.Session);
+    private UserScripts Scripts => _server.Context.GetScripts(_connection.Session);
 
     public async Task InitializeAsync()
     {
@@ -141,9 +141,9 @@ public sealed class ClosedConnectionTests : IAsyncLifetime
     // Sends commands that stay queued behind an expensive command until the returned object is disposed.
     private async Task<IDisposable> SendWhileBusyAsync(string[][] commands)
     {
-        var occupation = await RespFairnessTests.OccupyAsync(_server.Work);
+        var occupation = await RespFairnessTests.OccupyAsync(_server.Context.Work);
         await _client.SendAsync(RespClient.EncodeCommand("LCS", "a", "b"));
-        await Polling.UntilAsync(() => _server.Work.Count == 1);
+        await Polling.UntilAsync(() => _server.Context.Work.Count == 1);
         await _client.SendAsync([.. commands.SelectMany(command => RespClient.EncodeCommand(command))]);
         return occupation;
     }

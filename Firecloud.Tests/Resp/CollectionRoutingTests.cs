@@ -119,7 +119,7 @@ public sealed class CollectionRoutingTests
         await FillAsync(admin, "ZADD", "tree", 200);
         var (flat, isHot, groupedClients, hasCrashed) = (new Key("flat"), false, 0, false);
         var clients = Task.WhenAll(Enumerable.Range(0, 24).Select(i => RunClientAsync(1 + (i % 2), i < 16 ? "flat" : "tree")));
-        foreach (var hot in new[] { cluster.Resp(1).HotCollections, cluster.Resp(2).HotCollections })
+        foreach (var hot in new[] { cluster.Resp(1).Context.HotCollections, cluster.Resp(2).Context.HotCollections })
         {
             await Polling.UntilAsync(() => hot.Contains(flat), "the key is hot");
             // Begin edits that never end, so that the key counts as contended regardless of how the clients are scheduled.

@@ -136,7 +136,7 @@ public sealed class EventLoopTests : IAsyncLifetime, IDisposable
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         var (server, transport) = (cluster.Resp(0), new RecordingTransport(_connection));
         _connection.Transport = transport;
-        var endedOnLoop = Task.Run(() => server.HoldSlotAsync(_connection, connection => server.ServeAsync(connection)))
+        var endedOnLoop = Task.Run(() => server.Admission.HoldSlotAsync(_connection, connection => server.ServeAsync(connection)))
             .ContinueWith(
                 _ => InlineWorkQueue.IsInlineThread,
                 CancellationToken.None,

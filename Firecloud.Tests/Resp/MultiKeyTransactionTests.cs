@@ -199,7 +199,7 @@ public sealed class MultiKeyTransactionTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 1 s", [1]);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", new string('x', 8000)));
-        var (pool, flow) = (cluster.Resp(0).Budget.Pool, cluster.Resp(0).Clients.Active.Single().Account.Flow);
+        var (pool, flow) = (cluster.Resp(0).Context.Budget.Pool, cluster.Resp(0).Clients.Active.Single().Account.Flow);
         string[][] transaction =
         [
             ["MULTI"],

@@ -192,7 +192,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
         await Cluster.UntilAsync(1, status => status.Counters["pubsubSubscriptions"] == 0);
         Assert.Equal(
             (0, 0),
-            (Cluster.Resp(1).Channels.Channels.Count, Cluster.Resp(1).Channels.CountPatterns(new("any", default, [])))
+            (Cluster.Resp(1).Context.Channels.Channels.Count, Cluster.Resp(1).Context.Channels.CountPatterns(new("any", default, [])))
         );
     }
 
@@ -203,7 +203,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
             stalled = await ConnectAsync("app", 0, "SUBSCRIBE", "slow"),
             reading = await ConnectAsync("app", 0, "SUBSCRIBE", "slow");
         var payload = new string('m', 512 * 1024);
-        for (var sent = 0; Cluster.Resp(0).Channels.CountSubscribers(Make.Bytes("slow")) == 2; sent++)
+        for (var sent = 0; Cluster.Resp(0).Context.Channels.CountSubscribers(Make.Bytes("slow")) == 2; sent++)
         {
             Assert.InRange(sent, 0, 60); // The bound allows for the 8 MiB output limit plus the socket buffers.
             await publisher.ExecuteAsync("PUBLISH", "slow", payload);

@@ -121,7 +121,7 @@ public sealed class RespFairnessTests
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();
-        var (work, pattern) = (cluster.Resp(0).Work, $"__keye*[{new string('a', 490)}1]5__:expired");
+        var (work, pattern) = (cluster.Resp(0).Context.Work, $"__keye*[{new string('a', 490)}1]5__:expired");
         Task<string> response;
         using (await OccupyAsync(work))
         {
@@ -138,7 +138,7 @@ public sealed class RespFairnessTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("PING");
-        var (pool, flow) = (cluster.Resp(0).CommandReservations, cluster.Resp(0).Clients.Active.Single().Account.Flow);
+        var (pool, flow) = (cluster.Resp(0).Context.Memory.CommandReservations, cluster.Resp(0).Clients.Active.Single().Account.Flow);
         Assert.True(pool.TryAcquire(flow.Principal, pool.Capacity / 2));
         var longPipeline = client.PipelineAsync([.. Enumerable.Repeat<string[]>(["INCR", "n"], 100)]);
         await using var other = await cluster.ConnectAsync();
@@ -153,7 +153,7 @@ public sealed class RespFairnessTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("PING");
-        var pool = cluster.Resp(0).KeyReservations;
+        var pool = cluster.Resp(0).Context.Memory.KeyReservations;
         var account = cluster.Resp(0).Clients.Active.Single().Account;
         string[] words = [.. Enumerable.Repeat("k", 1000)];
         Assert.True(pool.TryAcquire(account.Flow.Principal, pool.Capacity / 2));
@@ -194,7 +194,7 @@ public sealed class RespFairnessTests
         await using var cluster = await InProcessCluster.StartWithRespAsync(EndlessScripts, "", [1]);
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("PING");
-        var pool = cluster.Resp(0).KeyReservations;
+        var pool = cluster.Resp(0).Context.Memory.KeyReservations;
         var account = cluster.Resp(0).Clients.Active.Single().Account;
 
         await client.SendAsync(
@@ -211,7 +211,7 @@ public sealed class RespFairnessTests
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
         await using var client = await cluster.ConnectAsync();
-        var work = cluster.Resp(0).Work;
+        var work = cluster.Resp(0).Context.Work;
         Task<string?> response;
         using (await OccupyAsync(work))
         {
@@ -243,7 +243,7 @@ public sealed class RespFairnessTests
                     Assert.All(values, read => Assert.Equal(value.Length + 2, read.Length));
                 })
         );
-        Assert.Equal(0, cluster.Resp(0).Counters.Evicted);
+        Assert.Equal(0, cluster.Resp(0).Context.Counters.Evicted);
     }
 
     [Fact]
@@ -254,7 +254,7 @@ public sealed class RespFairnessTests
         var (server, value) = (cluster.Resp(0), new string('x', 1_000_000));
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", value));
         var flow = server.Clients.Active.Single().Account.Flow;
-        foreach (var pool in new[] { server.InputReservations, server.Budget.Pool })
+        foreach (var pool in new[] { server.Context.Memory.InputReservations, server.Context.Budget.Pool })
             Assert.True(await pool.TryAcquireAsync(flow, pool.Capacity / 2, MaxWait, CancellationToken.None));
         Assert.StartsWith("-BUSY Other large", await client.ExecuteAsync("SET", "new", value, "NX"), StringComparison.Ordinal);
         Assert.StartsWith("-BUSY GET: Other large", await client.ExecuteAsync("GET", "k"), StringComparison.Ordinal);
@@ -270,11 +270,11 @@ public sealed class RespFairnessTests
         Assert.Equal(["+PONG", "+PONG"], [await halfClosed.ExecuteAsync("PING"), await reset.ExecuteAsync("PING")]);
         var server = cluster.Resp(0);
         var connections = server.Clients.Active.ToArray();
-        using (await OccupyAsync(server.Work))
+        using (await OccupyAsync(server.Context.Work))
         {
             await reset.SendAsync(RespClient.EncodeCommand("LCS", "a", "b"));
             await halfClosed.SendAsync("LCS a b\r\nINFO keyspace\r\nSET k v\r\n"u8.ToArray());
-            await Polling.UntilAsync(() => server.Work.Count == 2);
+            await Polling.UntilAsync(() => server.Context.Work.Count == 2);
             reset.Socket.Close(timeout: 0);
             halfClosed.Socket.Shutdown(SocketShutdown.Send);
             await Polling.UntilAsync(() => connections.Any(c => c.Account.Flow.IsClosed));
@@ -283,7 +283,7 @@ public sealed class RespFairnessTests
         Assert.StartsWith("-ERR LCS was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
         Assert.StartsWith("-ERR INFO was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
         Assert.Equal("+OK", await halfClosed.ReadAsync());
-        await Polling.UntilAsync(() => server.Clients.Count == 0 && server.Work.Count == 0);
+        await Polling.UntilAsync(() => server.Clients.Count == 0 && server.Context.Work.Count == 0);
     }
 
     [Fact]
@@ -294,10 +294,10 @@ public sealed class RespFairnessTests
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
         var server = cluster.Resp(0);
         var connection = Assert.Single(server.Clients.Active);
-        using (await OccupyAsync(server.Work))
+        using (await OccupyAsync(server.Context.Work))
         {
             await client.SendAsync("LCS a b\r\n"u8.ToArray());
-            await Polling.UntilAsync(() => server.Work.Count == 1);
+            await Polling.UntilAsync(() => server.Context.Work.Count == 1);
             await client.SendAsync("EVAL_RO return 0\r\nEVAL return 0\r\n"u8.ToArray());
             client.Socket.Shutdown(SocketShutdown.Send);
             await Polling.UntilAsync(() => connection.Account.ReadsStopped.IsCancellationRequested);

@@ -25,7 +25,7 @@ public sealed class RespFloodTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("GET", "k");
-        var work = cluster.Resp(0).Work;
+        var work = cluster.Resp(0).Context.Work;
         Task sending;
         using (await OccupyAsync(work))
         {
@@ -46,7 +46,7 @@ public sealed class RespFloodTests
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();
-        using var occupation = await OccupyAsync(cluster.Resp(0).Work);
+        using var occupation = await OccupyAsync(cluster.Resp(0).Context.Work);
         var pipeline = client.PipelineAsync([.. Enumerable.Range(0, 3000).Select(i => new[] { "SET", $"k{i}", "v" })]);
         Assert.All(await pipeline.WaitAsync(TimeSpan.FromSeconds(20)), response => Assert.Equal("+OK", response));
         for (var i = 0; i < 100; i++)
@@ -65,10 +65,10 @@ public sealed class RespFloodTests
         Assert.Equal("+OK", await watcher.ExecuteAsync("FIRECLOUD.WATCH", "h"));
         var (server, value) = (cluster.Resp(0), new string('v', 5000));
         var change = new WatchEvent(WatchEventKind.Set, "h", await PutAndGetAsync());
-        using (await OccupyAsync(server.Work))
+        using (await OccupyAsync(server.Context.Work))
         {
             server.Clients.Active.Single().Notifications.OnWatchEvent("h", change);
-            await Polling.UntilAsync(() => server.Work.Count == 1);
+            await Polling.UntilAsync(() => server.Context.Work.Count == 1);
         }
         Assert.Contains(value, await watcher.ReadAsync(), StringComparison.Ordinal);
 

@@ -40,7 +40,7 @@ public sealed class RespLargeCommandTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
-        var work = cluster.Resp(0).Work;
+        var work = cluster.Resp(0).Context.Work;
         using (await OccupyAsync(work))
         {
             await client.SendAsync(RespClient.EncodeCommand(Fields("HDEL", CommandRules.MaxArguments)));
@@ -67,21 +67,21 @@ public sealed class RespLargeCommandTests
         await using var failed = await cluster.ConnectAsync();
         await using var valid = await cluster.ConnectAsync();
         Assert.Equal("+OK", await valid.ExecuteAsync("SET", "k", "v"));
-        using (await OccupyAsync(server.Work))
+        using (await OccupyAsync(server.Context.Work))
         {
             await skipped.SendAsync(RespClient.EncodeCommand("CLIENT", "SETNAME", Megabyte)[..200_000]);
-            await Polling.UntilAsync(() => server.Work.Count == 1);
+            await Polling.UntilAsync(() => server.Context.Work.Count == 1);
             Assert.StartsWith("-ERR", await failed.ExecuteAsync("SET", "k", Megabyte, "INVALID"), StringComparison.Ordinal);
-            await Polling.UntilAsync(() => server.Work.Count == 2);
+            await Polling.UntilAsync(() => server.Context.Work.Count == 2);
             Assert.Equal("+OK", await valid.ExecuteAsync("SET", "k", Megabyte));
             foreach (var connection in server.Clients.Active)
                 connection.Abort("The test closes the connection.");
         }
-        await Polling.UntilAsync(() => server.Clients.Count == 0 && server.Work.Count == 0);
-        var occupation = await OccupyAsync(server.Work);
+        await Polling.UntilAsync(() => server.Clients.Count == 0 && server.Context.Work.Count == 0);
+        var occupation = await OccupyAsync(server.Context.Work);
         await using var next = await cluster.ConnectAsync();
         using (occupation)
-            await Polling.UntilAsync(() => server.Work.Count == 1);
+            await Polling.UntilAsync(() => server.Context.Work.Count == 1);
         Assert.Equal(":1000000", await next.ExecuteAsync("STRLEN", "k"));
     }
 
@@ -139,7 +139,7 @@ public sealed class RespLargeCommandTests
 
         connection.Account.Close();
         Assert.False(await connection.Account.Reservation.TryReplaceAsync(long.MaxValue));
-        Assert.Equal(0, cluster.Resp(0).Budget.Pool.Used);
+        Assert.Equal(0, cluster.Resp(0).Context.Budget.Pool.Used);
     }
 
     [Fact]
@@ -150,6 +150,6 @@ public sealed class RespLargeCommandTests
         Assert.Equal(":1", await client.ExecuteAsync("HSET", "h", "f", Megabyte));
         var responses = await client.PipelineAsync(["HMGET", "h", .. Enumerable.Repeat("f", 20)], ["PING"]);
         Assert.Equal((20_000_000, "+PONG"), (responses[0].AsSpan().Count('x'), responses[1]));
-        Assert.Equal(0, cluster.Resp(0).Counters.Evicted);
+        Assert.Equal(0, cluster.Resp(0).Context.Counters.Evicted);
     }
 }

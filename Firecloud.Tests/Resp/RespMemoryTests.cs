@@ -81,7 +81,7 @@ public sealed class RespMemoryTests
                 greedy.Add(await cluster.ConnectAsync());
                 await TrySendAsync(greedy[^1], [.. "MULTI\r\n"u8, .. echo, .. echo[..^10]]);
             }
-            await Polling.UntilAsync(() => cluster.Resp(0).Counters.Evicted >= 14, "clients above the memory limit are evicted");
+            await Polling.UntilAsync(() => cluster.Resp(0).Context.Counters.Evicted >= 14, "clients above the memory limit are evicted");
             Assert.Equal("+OK", await wellBehaved.ExecuteAsync("SET", "k", "v"));
         }
         finally
@@ -173,7 +173,7 @@ public sealed class RespMemoryTests
                 await TrySendAsync(greedy[^1], incompleteCommand);
                 // Send the commands one at a time. If the server read them concurrently, the well-behaved client could have the
                 // largest buffer when the memory limit is reached, and would be disconnected.
-                await Polling.UntilAsync(() => cluster.Resp(0).Counters.Evicted >= i, "the server has read the command");
+                await Polling.UntilAsync(() => cluster.Resp(0).Context.Counters.Evicted >= i, "the server has read the command");
             }
             // The 8 MiB limit leaves room for only the well-behaved client and one greedy client.
             await Polling.UntilAsync(() => cluster.Resp(0).Clients.Count == 2, "clients above the memory limit are evicted");
@@ -206,7 +206,7 @@ public sealed class RespMemoryTests
                 await client.DisposeAsync();
         }
         await Polling.UntilAsync(
-            () => cluster.Resp(0).Budget.Memory.Bytes == 0,
+            () => cluster.Resp(0).Context.Budget.Memory.Bytes == 0,
             "the memory of disconnected clients is released"
         );
     }
@@ -236,9 +236,9 @@ public sealed class RespMemoryTests
                 await greedy[^1].SendAsync(request);
             }
             await Polling.UntilAsync(
-                () => cluster.Resp(0).Counters.Evicted >= 2 && cluster.Resp(0).Clients.Count <= 3,
+                () => cluster.Resp(0).Context.Counters.Evicted >= 2 && cluster.Resp(0).Clients.Count <= 3,
                 () =>
-                    $"clients above the memory limit are evicted ({cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).Clients.Count} connected, {cluster.Resp(0).Budget.Memory.Bytes} bytes in use)"
+                    $"clients above the memory limit are evicted ({cluster.Resp(0).Context.Counters.Evicted} evicted, {cluster.Resp(0).Clients.Count} connected, {cluster.Resp(0).Context.Budget.Memory.Bytes} bytes in use)"
             );
             Assert.Equal(1_000_002, (await wellBehaved.ExecuteAsync("GET", "k")).Length);
         }
@@ -248,7 +248,7 @@ public sealed class RespMemoryTests
                 await client.DisposeAsync();
         }
         await Polling.UntilAsync(
-            () => cluster.Resp(0).Budget.Memory.Bytes == 0,
+            () => cluster.Resp(0).Context.Budget.Memory.Bytes == 0,
             "the memory of disconnected clients is released"
         );
     }

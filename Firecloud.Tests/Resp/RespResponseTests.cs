@@ -269,7 +269,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         Assert.Equal(":0", await client.ExecuteAsync("CLIENT", "KILL", "ID", "999999"));
         Assert.Contains("cmd=client", await client.ExecuteAsync("client", "list"), StringComparison.Ordinal);
         await client.ExecuteAsync("CLIENT", "SETNAME", "one");
-        cluster.Resp(0).Log.Info("the end");
+        cluster.Resp(0).Context.Log.Info("the end");
 
         var lines = new List<string>();
         while (inbox.Receive(TimeSpan.FromSeconds(20)) is Info line && $"{line.Message}" is var text && text != "the end")
@@ -321,13 +321,13 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             Transport = new DuplexPipe(toServer.Reader, toClient.Writer),
         };
         await toServer.Writer.WriteAsync("PING\r\n"u8.ToArray());
-        await cluster.Resp(0).HoldSlotAsync(remoteClient, connection => cluster.Resp(0).ServeAsync(connection));
+        await cluster.Resp(0).Admission.HoldSlotAsync(remoteClient, connection => cluster.Resp(0).ServeAsync(connection));
         var response = await toClient.Reader.ReadAsync();
         var text = Encoding.UTF8.GetString(response.Buffer.FirstSpan);
         Assert.StartsWith("-DENIED Firecloud is running in protected mode", text, StringComparison.Ordinal);
         Assert.Contains("firecloud.security.users", text, StringComparison.Ordinal);
         Assert.EndsWith("\r\n", text, StringComparison.Ordinal);
-        Assert.Equal(1, cluster.Resp(0).Counters.Rejected);
+        Assert.Equal(1, cluster.Resp(0).Context.Counters.Rejected);
         Assert.Equal(0, cluster.Resp(0).Clients.Count);
     }
 

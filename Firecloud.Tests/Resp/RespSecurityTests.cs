@@ -132,25 +132,25 @@ public sealed class RespSecurityTests
     {
         await using (var open = await InProcessCluster.StartWithRespAsync("", 2, 1))
         {
-            Assert.False(open.Resp(0).AcceptsRemoteClients);
-            Assert.StartsWith("DENIED ", open.Resp(0).GetRejectionReason(IPAddress.Parse("192.0.2.1")), StringComparison.Ordinal);
-            Assert.Null(open.Resp(0).GetRejectionReason(IPAddress.Loopback));
+            Assert.False(open.Resp(0).Admission.AcceptsRemoteClients);
+            Assert.StartsWith("DENIED ", open.Resp(0).Admission.GetRejectionReason(IPAddress.Parse("192.0.2.1")), StringComparison.Ordinal);
+            Assert.Null(open.Resp(0).Admission.GetRejectionReason(IPAddress.Loopback));
         }
         await using var off = await InProcessCluster.StartWithRespAsync("protected-mode = off", 2, 1);
-        Assert.Null(off.Resp(0).GetRejectionReason(IPAddress.Parse("192.0.2.1")));
+        Assert.Null(off.Resp(0).Admission.GetRejectionReason(IPAddress.Parse("192.0.2.1")));
         await using var users = await InProcessCluster.StartWithRespAsync(
             $"users = [\"default {Hash("open sesame")} admin\"]",
             2,
             1
         );
-        Assert.Null(users.Resp(0).GetRejectionReason(IPAddress.Parse("192.0.2.1")));
+        Assert.Null(users.Resp(0).Admission.GetRejectionReason(IPAddress.Parse("192.0.2.1")));
         // Configuring users allows remote clients to connect, but anonymous access remains limited to local clients.
         await using var both = await InProcessCluster.StartWithRespAsync(
             $"users = [\"default {Hash("open sesame")} admin\"]",
             "firecloud.security.anonymous-access = read",
             [1]
         );
-        Assert.Null(both.Resp(0).GetAnonymousPrincipal(IPAddress.Parse("192.0.2.1")));
+        Assert.Null(both.Resp(0).Admission.GetAnonymousPrincipal(IPAddress.Parse("192.0.2.1")));
         await using var local = await both.ConnectAsync();
         var replies = await local.PipelineAsync(
             ["AUTH", "open sesame"],

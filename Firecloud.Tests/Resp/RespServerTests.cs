@@ -182,7 +182,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
             while (true)
                 await client.Socket.SendAsync(echo);
         });
-        Assert.Equal(0, cluster.Resp(0).Counters.Evicted);
+        Assert.Equal(0, cluster.Resp(0).Context.Counters.Evicted);
     }
 
     // The client reads a 12 MB response so slowly that the transfer takes more than twice the output timeout.

@@ -41,7 +41,7 @@ public sealed class RespTlsTests : IDisposable
     public async Task Server_trusts_only_client_certificates_from_the_configured_CA()
     {
         await using var cluster = await _rejections.StartNodeAsync(await CreateTlsConfigAsync(), AnonymousWrite);
-        Assert.True(cluster.Resp(0).AcceptsRemoteClients);
+        Assert.True(cluster.Resp(0).Admission.AcceptsRemoteClients);
         using var trusted = IssueCertificate(_authority, "client");
         using var forClients = IssueCertificate(_authority, "client", ClientAuthenticationOid);
         foreach (var clientCertificate in new[] { trusted, forClients })

@@ -66,7 +66,7 @@ public sealed class ScriptBacklogTests : IAsyncLifetime
     public async Task Script_runs_again_only_if_another_command_has_changed_its_undeclared_key()
     {
         const string Script = "return redis.call('HINCRBY', 'job', 'attempts', 1)";
-        var counters = _cluster.Resp(0).Counters;
+        var counters = _cluster.Resp(0).Context.Counters;
         for (var call = 1; call <= 20; call++)
             Assert.Equal($":{call}", await _client.EvalAsync(Script, "queue"));
         // On a slow machine, the timestamp of a guess can become too old, which also causes a second run.

@@ -134,8 +134,8 @@ public sealed class ScriptResourceTests
         var account = server.Clients.Active.Single().Account;
         await client.SendAsync(RespClient.EncodeCommand("EVAL", "local s = ('x'):rep(2e6) while true do end", "0"));
         await Polling.UntilAsync(() => account.Usage > 2_000_000);
-        using var occupation = await RespFairnessTests.OccupyAsync(server.Work);
-        await Polling.UntilAsync(() => server.Work.Count == 1);
+        using var occupation = await RespFairnessTests.OccupyAsync(server.Context.Work);
+        await Polling.UntilAsync(() => server.Context.Work.Count == 1);
         var run = Assert.IsType<ScriptRun>(account.Reclaimable);
         Assert.InRange(run.InterpreterBytes, 1, account.Usage);
 

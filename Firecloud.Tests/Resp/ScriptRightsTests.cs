@@ -132,7 +132,7 @@ public sealed class ScriptRightsTests(ScriptServerFixture fixture)
         await client.PipelineAsync(["MULTI"], ["EVAL", "redis.call('SET', KEYS[1], 'hidden')", "1", "queued"], ["EXEC"]);
         // Audit entries are written after the response, so send one more command to wait for the last entry.
         await client.ExecuteAsync("PING");
-        cluster.Resp(0).Log.Info("the end");
+        cluster.Resp(0).Context.Log.Info("the end");
 
         var entries = new List<string>();
         while (inbox.Receive(TimeSpan.FromSeconds(20)) is Info line && $"{line.Message}" is var text && text != "the end")

@@ -69,7 +69,7 @@ public sealed partial class AuditCoverageTests
         using var inbox = Subscribe(cluster);
         await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
         await client.SendAsync(RespClient.EncodeCommand(["BLPOP", "q", "0"]));
-        await Polling.UntilAsync(() => resp.Counters.BlockedClients == 1);
+        await Polling.UntilAsync(() => resp.Context.Counters.BlockedClients == 1);
 
         client.Socket.Shutdown(SocketShutdown.Send);
 
@@ -286,7 +286,7 @@ public sealed partial class AuditCoverageTests
         await client.ExecuteAsync("SET", "a", "1");
         Assert.Equal("ran SET a", ReadNextAuditEntry(inbox));
         await client.ExecuteAsync("PING");
-        resp.Audit.LogRefusalCounts();
+        resp.Context.Audit.LogRefusalCounts();
         Assert.Equal("was refused 3 more requests", ReadNextAuditEntry(inbox));
         for (var i = 0; i < AuditWriter.MaxRefusalsPerPrincipal + 3; i++)
         {
@@ -323,7 +323,7 @@ public sealed partial class AuditCoverageTests
             isOpening.SetResult();
             return stream.Task.GetAwaiter().GetResult();
         });
-        resp.Audit.Output = web.Audit.Output = output;
+        resp.Context.Audit.Output = web.Audit.Output = output;
         output.Write("first");
         await isOpening.Task;
         output.Write(new string('a', LogWriter.AuditBacklogChars), isAudit: true);

@@ -375,7 +375,6 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         var settings = NodeSettings.From(FirecloudNode.SystemConfig(config));
         var system = fixture.Cluster.System(0);
         var node = new NodeContext(settings, null, 1, NoLogger.Instance, TimeProvider.System);
-        node.Shared.ResolvePeers = _ => [Peer.Vacant];
         foreach (var host in new[] { $"invented-{hasSecret}", $"another-{hasSecret}" })
         {
             var address = new Address("akka.udp", "client", host, 1);
@@ -392,7 +391,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         var settings = NodeSettings.From(FirecloudNode.SystemConfig(config + secrets));
         var (system, sender) = (fixture.Cluster.System(0), new Sender(new Address("akka.udp", "firecloud", "node5", 2)));
         var node = new NodeContext(settings, null, 1, NoLogger.Instance, TimeProvider.System);
-        node.Shared.ResolvePeers = _ => [Peer.Vacant, Peer.Vacant with { Coordinator = sender }];
+        node.Shared.ResolvePeer = (_, _) => Peer.Vacant with { Coordinator = sender };
         Assert.Null(Identify(mayBeFromClient: false));
         PeerDirectory.For(system).Add(new PeerIdentity(sender.Path.Address, -1, "unlisted"));
         Assert.All([true, false], viaRouter => Assert.Equal(AccessLevel.None, Identify(viaRouter)!.Value.Principal.Level));

@@ -103,7 +103,7 @@ public sealed class TlsInputTests(TlsInputTests.Node node) : IClassFixture<TlsIn
                 Array.ForEach(["INCR ", key, "\r", "\n"], discarded.Write);
             discarded.Write("Host: localhost\r\n");
 
-            using (await RespFairnessTests.OccupyAsync(node.Resp.Work))
+            using (await RespFairnessTests.OccupyAsync(node.Resp.Context.Work))
             {
                 Assert.Null(await discarded.ExchangeAsync("\n", _timeout.Token));
                 Assert.StartsWith(
@@ -184,7 +184,7 @@ public sealed class TlsInputTests(TlsInputTests.Node node) : IClassFixture<TlsIn
     {
         foreach (var target in Enum.GetValues<Target>())
         {
-            var work = target == Target.Http ? node.Web.Work : node.Resp.Work;
+            var work = target == Target.Http ? node.Web.Work : node.Resp.Context.Work;
             using var client = await ConnectAsync(target);
             client.Write(target == Target.Http ? $"{Probe[..^2]}Name: " : "PING ");
             write(client, new string('x', bytes));

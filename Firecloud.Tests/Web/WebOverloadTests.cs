@@ -30,7 +30,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
             await WhilePartitionedAsync(async () =>
             {
                 puts.AddRange(Enumerable.Range(0, 200).Select(i => ann.PutAsync($"flood{i}", new StringContent("v"))));
-                await Polling.UntilAsync(() => Server.Clients.Connections.WriteCount == 200);
+                await Polling.UntilAsync(() => Server.Connections.WriteCount == 200);
                 Assert.Equal(HttpStatusCode.ServiceUnavailable, (await ann.DeleteAsync("flood0")).StatusCode);
                 for (var i = 0; i < 100; i++)
                 {
@@ -58,12 +58,12 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
             // Fill the node's limit on bytes in flight. Each user then has only enough reserved capacity to start one write.
             _ = nodes.Cluster.PutAsync(0, "filler", new string('v', WindowBytes), timeoutMs: 60_000);
             var puts = Task.WhenAll(PutAsync(ann, "ann1"), PutAsync(ann, "ann2"), PutAsync(bob, "bob"));
-            await Polling.UntilAsync(() => Server.Clients.Connections.WriteCount == 3);
+            await Polling.UntilAsync(() => Server.Connections.WriteCount == 3);
             await abort.CancelAsync();
             await Assert.ThrowsAnyAsync<OperationCanceledException>(() => puts);
-            await Polling.UntilAsync(() => Server.Clients.Connections.WriteCount < 3);
+            await Polling.UntilAsync(() => Server.Connections.WriteCount < 3);
         });
-        await Polling.UntilAsync(() => Server.Clients.Connections.WriteCount == 0);
+        await Polling.UntilAsync(() => Server.Connections.WriteCount == 0);
         Assert.Single(await Task.WhenAll(ann.GetAsync("ann1"), ann.GetAsync("ann2")), response => response.IsSuccessStatusCode);
         (await bob.GetAsync("bob")).EnsureSuccessStatusCode();
 
@@ -118,11 +118,11 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
         {
             var body = new StringContent("""{"then":[{"op":"increment","key":"t1"},{"op":"increment","key":"t2"}]}""");
             var post = ann.PostAsync(TxnEndpoint.Path, body, abort.Token);
-            await Polling.UntilAsync(() => Server.Clients.Connections.WriteCount == 1);
+            await Polling.UntilAsync(() => Server.Connections.WriteCount == 1);
             await abort.CancelAsync();
             await Assert.ThrowsAnyAsync<OperationCanceledException>(() => post);
             // The server must notice the disconnect before the quorum returns.
-            await Polling.UntilAsync(() => Server.Clients.Connections.WriteCount == 0);
+            await Polling.UntilAsync(() => Server.Connections.WriteCount == 0);
         });
         await Polling.UntilAsync(() => Server.Memory.Used == 0);
         Assert.Equal(HttpStatusCode.NotFound, (await ann.GetAsync("t1")).StatusCode);
@@ -146,7 +146,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
 
     private async Task WhilePartitionedAsync(Func<Task> run)
     {
-        await Polling.UntilAsync(() => Server.Clients.Connections.WriteCount == 0);
+        await Polling.UntilAsync(() => Server.Connections.WriteCount == 0);
         await nodes.Cluster.PartitionAsync([0], [1]);
         try
         {

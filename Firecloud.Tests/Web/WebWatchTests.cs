@@ -169,12 +169,12 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
             Encoding.ASCII.GetBytes($"GET /api/v1/watch?changes HTTP/1.1\r\nHost: h\r\nAuthorization: {authorization}\r\n\r\n")
         );
         Assert.NotEqual(0, await vanishing.ReceiveAsync(new byte[1024]));
-        Assert.Equal(2, _server.Clients.Connections.Count);
+        Assert.Equal(2, _server.Connections.Count);
 
         SocketFaults.DropIncomingPackets(vanishing);
         // The unreachable client never acknowledges this event, and TCP sends no keep-alive probes while data is unacknowledged.
         await PutAsync("a", "1");
-        await Polling.UntilAsync(() => _server.Clients.Connections.Count == 2);
+        await Polling.UntilAsync(() => _server.Connections.Count == 2);
 
         Assert.Contains("event: set", await ReadEventAsync(events), StringComparison.Ordinal);
         Assert.Equal(Heartbeat, await ReadEventAsync(events, skipsHeartbeats: false));

@@ -11,6 +11,7 @@
 // of that shard, which then passes through steps 2 and 3 alone.
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
 

@@ -57,10 +57,10 @@ internal sealed class RespConnection : IClientContext
         _context = context;
         _slot = slot;
         _pauseAtConnect = server.Switchover.Pause;
-        _readsStopped = new CancellationTokenSource(Timeout.InfiniteTimeSpan, server.Time);
+        _readsStopped = new CancellationTokenSource(Timeout.InfiniteTimeSpan, server.Context.Time);
         Session = session;
-        Presence = new ClientPresence(context, server.Node);
-        Account = new ClientAccount(server.Budget, slot.Address, $"{(session.RemoteEndPoint as IPEndPoint)?.Address}", Presence)
+        Presence = new ClientPresence(context, server.Context.Node);
+        Account = new ClientAccount(server.Context.Budget, slot.Address, $"{(session.RemoteEndPoint as IPEndPoint)?.Address}", Presence)
         {
             Terminated = _termination.Token,
             ReadsStopped = _readsStopped.Token,
@@ -71,13 +71,13 @@ internal sealed class RespConnection : IClientContext
         _reader = new CommandReader(_input, server.Context, Account);
         _writer = new RespWriter(context.Transport.Output);
         _output = new ClientOutput(this, context, _input, _reader, _writer, _eviction.Token);
-        Meter = new CommandMeter(server.Node.Load);
+        Meter = new CommandMeter(server.Context.Node.Load);
         _responses = new ResponseQueue(this, _writer, _output);
         Batch = new RespBatch(this, context.Features.Get<PipeScheduler>() ?? PipeScheduler.ThreadPool);
         Notifications = new ClientNotifications(
             this,
             server.GetChannels(session),
-            server.Watches,
+            server.Context.Watches,
             _input.Wake,
             _output.FlushIfFullAsync
         );
@@ -190,7 +190,7 @@ internal sealed class RespConnection : IClientContext
 
     public string? LogIn(Principal user)
     {
-        if (!_server.TryLogIn(_slot, user))
+        if (!_server.Admission.TryLogIn(_slot, user))
         {
             Close();
             return RespErrors.TooManyClients;
@@ -209,7 +209,7 @@ internal sealed class RespConnection : IClientContext
         Session.User = null;
         Account.ChangeUser(null);
         _input.ResetUnauthenticatedBytes();
-        _server.LogOut(_slot);
+        _server.Admission.LogOut(_slot);
     }
 
     public Task<T> RunWhileReadingAsync<T>(Func<CancellationToken, Task<T>> operation) =>
@@ -420,7 +420,7 @@ internal sealed class RespConnection : IClientContext
     private void EndBatch()
     {
         _reader.Release();
-        if (_server.Limiter.ClientCount <= ClientOverhead.MaxClientsWithSpareCapacity)
+        if (_server.Admission.Limiter.ClientCount <= ClientOverhead.MaxClientsWithSpareCapacity)
             return;
         ClientOverhead.Trim(_reader.Commands);
         _responses.Trim();

@@ -88,6 +88,9 @@ internal sealed class RespServer : IAsyncDisposable
         _timeouts.Start();
     }
 
+    /// <inheritdoc cref="ServerContext.Address"/>
+    public IPEndPoint Address => Context.Address;
+
     /// <summary>Gets the endpoint of the Sentinel listener, or null if that listener is disabled.</summary>
     public IPEndPoint? SentinelAddress { get; private set; }
 
@@ -281,7 +284,7 @@ internal sealed class RespServer : IAsyncDisposable
         Context.Address = byMode[ListenerMode.Standalone];
         SentinelAddress = byMode.GetValueOrDefault(ListenerMode.Sentinel);
         ClusterAddress = byMode.GetValueOrDefault(ListenerMode.Cluster);
-        var server = GetAdvertised(Context.Address, Context.Settings.Listen, Context.Settings.AdvertisedAddress);
+        var server = GetAdvertised(Address, Context.Settings.Listen, Context.Settings.AdvertisedAddress);
         var sentinel = GetAdvertised(SentinelAddress, Context.Settings.SentinelListen, Context.Settings.AdvertisedSentinelAddress);
         var cluster = GetAdvertised(ClusterAddress, Context.Settings.ClusterListen, Context.Settings.AdvertisedClusterAddress);
         _ = Switchover.RunAsync(new RedisListeners(server, sentinel) { Cluster = cluster }, _stopping.Token);

@@ -9,7 +9,7 @@ namespace Firecloud.Server.Resp.Connections;
 /// <param name="server">The local server, which must have a Sentinel listener.</param>
 internal sealed class SwitchAnnouncer(RespServer server)
 {
-    private ServiceView View => server.Node.Service;
+    private ServiceView View => server.Context.Node.Service;
 
     /// <summary>Follows the view until the server stops.</summary>
     public async Task RunAsync(CancellationToken stopping)
@@ -31,7 +31,7 @@ internal sealed class SwitchAnnouncer(RespServer server)
 
     private void Announce(string previous, string primary)
     {
-        foreach (var message in SentinelCommands.CreateSwitchMessages(server.Settings.SentinelServiceName, previous, primary))
+        foreach (var message in SentinelCommands.CreateSwitchMessages(server.Context.Settings.SentinelServiceName, previous, primary))
             Send(message, ListenerMode.Sentinel);
         // StackExchange.Redis subscribes at only one Sentinel, which may have failed with the previous primary.
         Send(StackExchangeRules.CheckRequest, ListenerMode.Standalone);

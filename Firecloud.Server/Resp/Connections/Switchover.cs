@@ -35,16 +35,16 @@ internal sealed class Switchover(RespServer server, ConnectionDrain drain)
     /// <summary>Runs both state machines until the server stops, with the node's <see cref="ServiceView"/> as input.</summary>
     public async Task RunAsync(RedisListeners listeners, CancellationToken stopping)
     {
-        var role = new PrimaryRole(NowMs, server.Settings.OutageGraceMs);
+        var role = new PrimaryRole(NowMs, server.Context.Settings.OutageGraceMs);
         try
         {
             while (!stopping.IsCancellationRequested)
             {
                 Apply(role, listeners);
-                var view = server.Node.Service;
+                var view = server.Context.Node.Service;
                 var noticePeriod =
                     role.State == RoleState.Primary && !view.IsPreferred
-                        ? await server.Node.Drain.GetNoticePeriodAsync()
+                        ? await server.Context.Node.Drain.GetNoticePeriodAsync()
                         : TimeSpan.Zero;
                 var input = Observe(view, listeners) with { NoticePeriodMs = (long)noticePeriod.TotalMilliseconds };
                 var hasRoleChanged = role.Step(input);
@@ -56,7 +56,7 @@ internal sealed class Switchover(RespServer server, ConnectionDrain drain)
         finally
         {
             SetPause(isPaused: false, splitsPipelines: false);
-            server.Node.Advertise(RedisListeners.None);
+            server.Context.Node.Advertise(RedisListeners.None);
             _closed.TrySetResult();
         }
     }
@@ -81,7 +81,7 @@ internal sealed class Switchover(RespServer server, ConnectionDrain drain)
         {
             NowMs = NowMs,
             Stop = _stop,
-            IsWarmingUp = server.Node.IsWarmingUp,
+            IsWarmingUp = server.Context.Node.IsWarmingUp,
             HasQuorum = view.Outage is null,
             IsPreferred = view.IsPreferred,
             HasOtherPrimary = view.PrimaryAddress is { } primary && primary != listeners.Server,
@@ -104,9 +104,9 @@ internal sealed class Switchover(RespServer server, ConnectionDrain drain)
         if (advertised == _advertised)
             return;
         _advertised = advertised;
-        server.Node.Advertise(advertised);
+        server.Context.Node.Advertise(advertised);
         if (role.IsPrimary)
-            server.Log.Info("F333 This node is the primary, to which Sentinel and /ownerz direct Redis clients.");
+            server.Context.Log.Info("F333 This node is the primary, to which Sentinel and /ownerz direct Redis clients.");
     }
 
     private void SetPause(bool isPaused, bool splitsPipelines)

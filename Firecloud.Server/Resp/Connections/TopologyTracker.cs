@@ -16,16 +16,16 @@ internal sealed class TopologyTracker(RespServer server, string address)
     {
         while (!stopping.IsCancellationRequested)
         {
-            var service = server.Node.Service;
-            var cells = server.Node.Cells;
+            var service = server.Context.Node.Service;
+            var cells = server.Context.Node.Cells;
             // A node without a quorum knows no primary, and must not attract clients by naming itself.
-            if (service.Outage is null || server.Topology is null)
-                Publish(new ClusterTopology(address, service, cells, server.Topology, server.Time.MonotonicMs()));
+            if (service.Outage is null || server.Context.Topology is null)
+                Publish(new ClusterTopology(address, service, cells, server.Context.Topology, server.Context.Time.MonotonicMs()));
             do
             {
                 await Task.WhenAny(service.Replaced, Task.Delay(PollInterval, stopping));
             } while (
-                !stopping.IsCancellationRequested && !service.Replaced.IsCompleted && ReferenceEquals(cells, server.Node.Cells)
+                !stopping.IsCancellationRequested && !service.Replaced.IsCompleted && ReferenceEquals(cells, server.Context.Node.Cells)
             );
         }
     }
@@ -34,8 +34,8 @@ internal sealed class TopologyTracker(RespServer server, string address)
 
     private void Publish(ClusterTopology topology)
     {
-        var previous = server.Topology;
-        server.Topology = topology;
+        var previous = server.Context.Topology;
+        server.Context.Topology = topology;
         if (previous is null || GetPrimaries(previous).SequenceEqual(GetPrimaries(topology)))
             return;
         // A failed primary sends no redirect, so StackExchange.Redis would wait for its periodic check.

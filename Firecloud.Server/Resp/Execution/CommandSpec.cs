@@ -113,7 +113,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public const string UnsupportedGroup = "refused";
 
     /// <summary>The placeholder definition for an unrecognized command name.</summary>
-    public static readonly CommandSpec Unknown = new("UNKNOWN", -1, CommandFlags.None) { Summary = "", Group = "" };
+    public static readonly CommandSpec Unknown = new("UNKNOWN", -1, CommandFlags.None) { Summary = "" };
 
     /// <summary>Gets the command name in lower case, as used in error messages and in the output of COMMAND.</summary>
     public string LowerName { get; } = Name.ToLowerInvariant();
@@ -128,7 +128,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// The command group. This is a Redis group (connection, server, string, hash, list, set, sorted-set, stream, hyperloglog,
     /// generic, transactions, scripting or pubsub), or "firecloud" for Firecloud's extensions.
     /// </summary>
-    public required string Group
+    public string Group
     {
         get;
         init
@@ -145,7 +145,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
                 _ => null,
             };
         }
-    }
+    } = "";
 
     /// <summary>
     /// Gets the type of value that the command requires, or null if it accepts any type. On a key of another type, the command

@@ -262,7 +262,7 @@ public sealed class CommitLogTests
     public void Shard_stays_closed_until_the_commits_in_flight_are_chosen()
     {
         _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
-        _owner.Proposer.GetOwner(1).StepDown();
+        _owner.Proposer.Context.Cell.Release(_owner.Proposer.GetOwner(1));
 
         var peek = _owner.Send(A, TransactionStep.WaitingPeek);
         _owner.DeliverAll(item => !LogSlots.Contains(item.Key));
@@ -504,13 +504,13 @@ public sealed class CommitLogTests
         {
             for (var shard = 0; shard < Shards; shard++)
                 Proposer.ObserveBallot(shard, Replicas.Stores.Max(store => store.GetPromised(shard)));
-            Proposer.GetOwner(LogSlots.Shard).BecomeOwner();
+            Proposer.Context.Cell.Take(Proposer.GetOwner(LogSlots.Shard));
             Flush();
         }
 
         public ulong Send(Key key, Operation operation)
         {
-            Proposer.GetOwner(key.Shard(Shards)).BecomeOwner();
+            Proposer.Context.Cell.Take(Proposer.GetOwner(key.Shard(Shards)));
             Submit(Make.Request(++_lastRequest, operation, GetBallot(key), key: key));
             return _lastRequest;
         }

@@ -1,4 +1,5 @@
 // Tests the effect of each operation on a record. Together, the tests form the sequential specification of a single key.
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
 using Xunit;

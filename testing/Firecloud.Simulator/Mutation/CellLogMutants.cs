@@ -58,7 +58,7 @@ internal static class CellLogMutants
             CellLogSwarms.Watches,
             new Patch(
                 "[|_refreshScanner.TooOldKeys.Enqueue((slot, 0));|]",
-                "if (_configuration.Placement.Cell == 0) _refreshScanner.TooOldKeys.Enqueue((slot, 0));"
+                "if (Configuration.Placement.Cell == 0) _refreshScanner.TooOldKeys.Enqueue((slot, 0));"
             )
         ),
         PatchedMutants.Create(
@@ -67,7 +67,7 @@ internal static class CellLogMutants
             CellLogSwarms.Reads,
             new Patch(
                 "[|_marks.OnStored(key, record);|]",
-                "if (_configuration.Placement.Map.Shards.All(at => at.Epoch == 0)) _marks.OnStored(key, record);"
+                "if (Configuration.Placement.Map.Shards.All(at => at.Epoch == 0)) _marks.OnStored(key, record);"
             )
         ),
         PatchedMutants.Create(

@@ -101,7 +101,7 @@ internal static class PatchedMutants
             "RespondBeforeSync",
             "A replica acknowledges a write before the sync.",
             Swarms.Crashing,
-            new Patch("_afterSync.MoveTo([|_output.AfterSync|])", "_output.Immediate")
+            new Patch("Current.AfterSync.MoveTo([|_output.AfterSync|])", "_output.Immediate")
         ),
         Create(
             "ReadUnsyncedRecord",

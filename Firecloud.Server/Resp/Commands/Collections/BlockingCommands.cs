@@ -48,7 +48,6 @@ internal static class BlockingCommands
     ) =>
         new(name, arity, CommandFlags.Write | CommandFlags.Blocking)
         {
-            Group = "", // CommandTable assigns the group.
             Since = since,
             Syntax = syntax,
             Keys = keys,

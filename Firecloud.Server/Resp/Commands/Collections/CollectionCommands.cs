@@ -36,43 +36,9 @@ internal static class CollectionCommands
 
     private static readonly CollectionQuery AllElements = new();
 
-    /// <summary>Defines a single-key collection command. <see cref="CommandTable"/> assigns its group.</summary>
-    public static CommandSpec Define(
-        string name,
-        int arity,
-        CommandFlags flags,
-        string since,
-        string syntax,
-        string summary,
-        Func<CommandCall, ResponseWriter> plan,
-        string? differences = null
-    ) =>
-        new(name, arity, flags)
-        {
-            Syntax = syntax,
-            Group = "",
-            Since = since,
-            Keys = KeyPositions.One,
-            Summary = summary,
-            Differences = differences,
-            Plan = plan,
-        };
-
     /// <summary>Defines HSCAN, SSCAN or ZSCAN.</summary>
     public static CommandSpec DefineScan(string name, string content, string options = "") =>
-        Define(
-            name,
-            -3,
-            Reads,
-            "2.8.0",
-            $"key cursor [MATCH pattern] [COUNT count]{options}",
-            $"Returns a cursor and the next {content}. Start with the cursor 0, and continue at any node until it is 0 again.",
-            Scan,
-            OrderDifference
-        ) with
-        {
-            IsExpensive = true,
-        };
+        new(name, -3, Reads) { Syntax = $"key cursor [MATCH pattern] [COUNT count]{options}", Since = "2.8.0", Keys = KeyPositions.One, Summary = $"Returns a cursor and the next {content}. Start with the cursor 0, and continue at any node until it is 0 again.", Differences = OrderDifference, Plan = Scan, IsExpensive = true, };
 
     /// <summary>
     /// Parses a choice of two keywords. Returns false for the first, true for the second, and null for anything else.

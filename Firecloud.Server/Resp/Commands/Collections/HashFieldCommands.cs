@@ -20,27 +20,9 @@ internal static class HashFieldCommands
 
     public static readonly CommandSpec[] All =
     [
-        Define(
-            "HGETDEL",
-            -5,
-            Writes | Fast,
-            "8.0.0",
-            $"key {Fields}",
-            "Removes fields from a hash and returns their values, with null for each field that does not exist.",
-            GetAndRemove,
-            "Redis has this command only in version 8.0 and later."
-        ),
-        Define("HGETEX", -5, Writes | Fast, "8.0.0", $"key [PERSIST] {Fields}", "Acts like HMGET.", Get, NoExpiry),
-        Define(
-            "HSETEX",
-            -6,
-            Writes | Fast,
-            "8.0.0",
-            "key [FNX | FXX] [KEEPTTL] FIELDS numfields field value [field value …]",
-            "Sets fields, optionally only if none (FNX) or all (FXX) of them exist. Returns 1 if they were set, and 0 otherwise.",
-            Set,
-            NoExpiry
-        ),
+        new("HGETDEL", -5, Writes | Fast) { Syntax = $"key {Fields}", Since = "8.0.0", Keys = KeyPositions.One, Summary = "Removes fields from a hash and returns their values, with null for each field that does not exist.", Differences = "Redis has this command only in version 8.0 and later.", Plan = GetAndRemove, },
+        new("HGETEX", -5, Writes | Fast) { Syntax = $"key [PERSIST] {Fields}", Since = "8.0.0", Keys = KeyPositions.One, Summary = "Acts like HMGET.", Differences = NoExpiry, Plan = Get, },
+        new("HSETEX", -6, Writes | Fast) { Syntax = "key [FNX | FXX] [KEEPTTL] FIELDS numfields field value [field value …]", Since = "8.0.0", Keys = KeyPositions.One, Summary = "Sets fields, optionally only if none (FNX) or all (FXX) of them exist. Returns 1 if they were set, and 0 otherwise.", Differences = NoExpiry, Plan = Set, },
         DefineExpiryQuery("HTTL", Reads),
         DefineExpiryQuery("HPTTL", Reads),
         DefineExpiryQuery("HEXPIRETIME", Reads),
@@ -49,16 +31,7 @@ internal static class HashFieldCommands
     ];
 
     private static CommandSpec DefineExpiryQuery(string name, CommandFlags flags) =>
-        Define(
-            name,
-            -5,
-            flags | Fast,
-            "7.4.0",
-            $"key {Fields}",
-            "Returns -1 for each field that exists, which means that it has no expiration, and -2 for each other field.",
-            QueryExpiry,
-            "Fields cannot expire."
-        );
+        new(name, -5, flags | Fast) { Syntax = $"key {Fields}", Since = "7.4.0", Keys = KeyPositions.One, Summary = "Returns -1 for each field that exists, which means that it has no expiration, and -2 for each other field.", Differences = "Fields cannot expire.", Plan = QueryExpiry, };
 
     // Validates a command whose key is followed only by its fields.
     private static string? ValidateFields(CommandCall call) =>

@@ -14,83 +14,25 @@ internal static class SortedSetRangeCommands
 
     public static readonly CommandSpec[] All =
     [
-        Define(
-            "ZRANGE",
-            -4,
-            Reads,
-            "1.2.0",
-            $"key start stop [BYSCORE | BYLEX] [REV] {Limit} [WITHSCORES]",
-            "Returns the members in a range of positions, scores (BYSCORE) or names (BYLEX). A negative position counts from the end. "
-                + "A bound that starts with `(` is exclusive. An inclusive name starts with `[`, and `-` and `+` are the lowest and the highest name.",
-            call => Range(call, null, null)
-        ),
-        Define(
-            "ZRANGESTORE",
-            -5,
-            Writes,
-            "6.2.0",
-            $"destination source start stop [BYSCORE | BYLEX] [REV] {Limit}",
-            "Stores the result of ZRANGE in a key and returns the number of members.",
-            call => Range(call, null, null, stores: true)
-        ) with
-        {
-            Keys = new KeyPositions(1, 2, 1),
-            Atomicity = CommandSpec.AtomicOverAllKeys,
-        },
-        Define("ZREVRANGE", -4, Reads, "1.2.0", "key start stop [WITHSCORES]", "Acts like ZRANGE with REV.", call =>
-            Range(call, By.Rank, true)
-        ),
-        Define("ZRANGEBYSCORE", -4, Reads, "1.0.5", $"key min max [WITHSCORES] {Limit}", "Acts like ZRANGE with BYSCORE.", call =>
-            Range(call, By.Score, false)
-        ),
-        Define(
-            "ZREVRANGEBYSCORE",
-            -4,
-            Reads,
-            "2.2.0",
-            $"key max min [WITHSCORES] {Limit}",
-            "Acts like ZRANGE with BYSCORE and REV.",
-            call => Range(call, By.Score, true)
-        ),
-        Define("ZRANGEBYLEX", -4, Reads, "2.8.9", $"key min max {Limit}", "Acts like ZRANGE with BYLEX.", call =>
-            Range(call, By.Name, false)
-        ),
-        Define("ZREVRANGEBYLEX", -4, Reads, "2.8.9", $"key max min {Limit}", "Acts like ZRANGE with BYLEX and REV.", call =>
-            Range(call, By.Name, true)
-        ),
-        Define("ZCOUNT", 4, Reads | Fast, "2.0.0", "key min max", "Returns the number of members in a range of scores.", call =>
-            CountRange(call, By.Score)
-        ),
-        Define("ZLEXCOUNT", 4, Reads | Fast, "2.8.9", "key min max", "Returns the number of members in a range of names.", call =>
-            CountRange(call, By.Name)
-        ),
-        Define(
-            "ZREMRANGEBYRANK",
-            4,
-            Writes,
-            "2.0.0",
-            "key start stop",
-            "Removes the members in a range of positions and returns their number.",
-            call => RemoveRange(call, By.Rank)
-        ),
-        Define(
-            "ZREMRANGEBYSCORE",
-            4,
-            Writes,
-            "1.2.0",
-            "key min max",
-            "Removes the members in a range of scores and returns their number.",
-            call => RemoveRange(call, By.Score)
-        ),
-        Define(
-            "ZREMRANGEBYLEX",
-            4,
-            Writes,
-            "2.8.9",
-            "key min max",
-            "Removes the members in a range of names and returns their number.",
-            call => RemoveRange(call, By.Name)
-        ),
+        new("ZRANGE", -4, Reads) { Syntax = $"key start stop [BYSCORE | BYLEX] [REV] {Limit} [WITHSCORES]", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Returns the members in a range of positions, scores (BYSCORE) or names (BYLEX). A negative position counts from the end. "
+                + "A bound that starts with `(` is exclusive. An inclusive name starts with `[`, and `-` and `+` are the lowest and the highest name.", Plan = call => Range(call, null, null), },
+        new("ZRANGESTORE", -5, Writes) { Syntax = $"destination source start stop [BYSCORE | BYLEX] [REV] {Limit}", Since = "6.2.0", Keys = new KeyPositions(1, 2, 1), Summary = "Stores the result of ZRANGE in a key and returns the number of members.", Plan = call => Range(call, null, null, stores: true), Atomicity = CommandSpec.AtomicOverAllKeys, },
+        new("ZREVRANGE", -4, Reads) { Syntax = "key start stop [WITHSCORES]", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Acts like ZRANGE with REV.", Plan = call =>
+            Range(call, By.Rank, true), },
+        new("ZRANGEBYSCORE", -4, Reads) { Syntax = $"key min max [WITHSCORES] {Limit}", Since = "1.0.5", Keys = KeyPositions.One, Summary = "Acts like ZRANGE with BYSCORE.", Plan = call =>
+            Range(call, By.Score, false), },
+        new("ZREVRANGEBYSCORE", -4, Reads) { Syntax = $"key max min [WITHSCORES] {Limit}", Since = "2.2.0", Keys = KeyPositions.One, Summary = "Acts like ZRANGE with BYSCORE and REV.", Plan = call => Range(call, By.Score, true), },
+        new("ZRANGEBYLEX", -4, Reads) { Syntax = $"key min max {Limit}", Since = "2.8.9", Keys = KeyPositions.One, Summary = "Acts like ZRANGE with BYLEX.", Plan = call =>
+            Range(call, By.Name, false), },
+        new("ZREVRANGEBYLEX", -4, Reads) { Syntax = $"key max min {Limit}", Since = "2.8.9", Keys = KeyPositions.One, Summary = "Acts like ZRANGE with BYLEX and REV.", Plan = call =>
+            Range(call, By.Name, true), },
+        new("ZCOUNT", 4, Reads | Fast) { Syntax = "key min max", Since = "2.0.0", Keys = KeyPositions.One, Summary = "Returns the number of members in a range of scores.", Plan = call =>
+            CountRange(call, By.Score), },
+        new("ZLEXCOUNT", 4, Reads | Fast) { Syntax = "key min max", Since = "2.8.9", Keys = KeyPositions.One, Summary = "Returns the number of members in a range of names.", Plan = call =>
+            CountRange(call, By.Name), },
+        new("ZREMRANGEBYRANK", 4, Writes) { Syntax = "key start stop", Since = "2.0.0", Keys = KeyPositions.One, Summary = "Removes the members in a range of positions and returns their number.", Plan = call => RemoveRange(call, By.Rank), },
+        new("ZREMRANGEBYSCORE", 4, Writes) { Syntax = "key min max", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Removes the members in a range of scores and returns their number.", Plan = call => RemoveRange(call, By.Score), },
+        new("ZREMRANGEBYLEX", 4, Writes) { Syntax = "key min max", Since = "2.8.9", Keys = KeyPositions.One, Summary = "Removes the members in a range of names and returns their number.", Plan = call => RemoveRange(call, By.Name), },
     ];
 
     private enum By

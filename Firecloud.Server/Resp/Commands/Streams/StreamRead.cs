@@ -81,7 +81,6 @@ internal sealed class StreamRead(StreamReadOptions options)
     ) =>
         new(name, arity, flags | CommandFlags.Blocking)
         {
-            Group = "", // CommandTable assigns the group.
             Since = "5.0.0",
             Syntax = $"{syntax} STREAMS key [key …] id [id …]",
             Keys = new KeyPositions { FindInOptions = StreamReadOptions.FindKeys },
