@@ -1,7 +1,5 @@
-using System.Runtime.InteropServices;
 using System.Runtime.Versioning;
 using Firecloud.Common.Runtime;
-using Firecloud.Host.Shell;
 
 namespace Firecloud.Host;
 

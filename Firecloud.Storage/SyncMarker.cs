@@ -14,7 +14,6 @@ using System.Buffers.Binary;
 using System.IO.Hashing;
 using Firecloud.Common.Files;
 using Firecloud.Common.Primitives;
-using Firecloud.Protocol.Model;
 using Microsoft.Win32.SafeHandles;
 
 namespace Firecloud.Storage;

@@ -1,5 +1,4 @@
 using Firecloud.Common.Primitives;
-using Firecloud.Protocol.Model;
 
 namespace Firecloud.Storage;
 

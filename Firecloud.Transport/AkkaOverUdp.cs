@@ -4,7 +4,6 @@ using Akka.Actor.Setup;
 using Akka.Configuration;
 using Akka.Event;
 using Akka.Remote;
-using Firecloud.Common.Runtime;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Settings;

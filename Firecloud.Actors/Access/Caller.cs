@@ -159,7 +159,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
 
     private static AccessLevel GetRequiredLevel(Request request) =>
         request.Operation.RequiresAdmin || request.Key == LastBackup.Key ? AccessLevel.Admin
-        : request.Operation is { IsRead: true } and not CheckOperation { SettlesKey: true } && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
+        : request.Operation is { IsRead: true } and not CheckOperation { SettlesKey: true }
+        && !TransactionKeys.IsSlot(request.Key.Span)
+            ? AccessLevel.Read
         : TransactionKeys.IsBackupList(request.Key) ? AccessLevel.Admin
         : AccessLevel.Write;
 

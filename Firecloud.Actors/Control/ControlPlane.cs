@@ -3,7 +3,6 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
-using Firecloud.Common.Runtime;
 using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;

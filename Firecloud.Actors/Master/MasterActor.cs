@@ -208,7 +208,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     private ConfigurationReply DescribeConfiguration(IActorRef recipient)
     {
         var isReady =
-            _membershipView is { State: NodeState.Voting } view && !view.Demoted.Contains(_node.Self) && !_node.Shared.IsWarmingUp;
+            _membershipView is { State: NodeState.Voting } view
+            && !view.Demoted.Contains(_node.Self)
+            && !_node.Shared.IsWarmingUp;
         // Send members this node's configured limits, and send clients the cell-wide minimum. If members exchanged the minimum, a
         // limit could never be raised.
         var limits = _node.Peers.IsMemberAddress(recipient.Path.Address) ? _node.Settings.Limits : _sizeLimits;
@@ -254,7 +256,11 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         {
             _changes.OnTick(HealthyMembers);
             var view = _membershipView;
-            var requirement = new ClusterIdRequirement(_node.Shared.ClusterId, view?.InitialStoreIds.Count ?? 0, view?.Declaring ?? []);
+            var requirement = new ClusterIdRequirement(
+                _node.Shared.ClusterId,
+                view?.InitialStoreIds.Count ?? 0,
+                view?.Declaring ?? []
+            );
             if (issued.Command is MemberRequest request)
                 _changes.Execute(request, requirement, Respond);
             else

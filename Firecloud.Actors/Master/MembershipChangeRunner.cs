@@ -12,7 +12,6 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
-using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Actors.Master;
 

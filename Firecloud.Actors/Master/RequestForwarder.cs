@@ -69,7 +69,9 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
 
         // The member returns the full status to this node, so remove the parts that the original caller may not see.
         Frame Restrict(Frame response) =>
-            node.Codec.TryDecode(response, out var reply) && reply is StatusReply full && NodeStatus.FromJson(full.Json) is { } parsed
+            node.Codec.TryDecode(response, out var reply)
+            && reply is StatusReply full
+            && NodeStatus.FromJson(full.Json) is { } parsed
                 ? node.Codec.Encode(new StatusReply(StatusFilter.Restrict(parsed, caller.Principal).ToJson()))
                 : node.Codec.Encode(new AdminReply(false, "The member returned no valid status."));
     }

@@ -133,7 +133,12 @@ internal sealed class StatusReporter(NodeContext node, ActorSystem system, Membe
     {
         var problem = _membershipView?.Problems[_node.Self].GetName();
         var blockedMs = Math.Max(_node.Shared.Syncs.BlockedMs, _node.Shared.Reads.BlockedMs);
-        return new HealthStatus(problem, problem is null ? null : _node.Counters.HealthDescription, blockedMs, _node.Shared.ClockSkewMs);
+        return new HealthStatus(
+            problem,
+            problem is null ? null : _node.Counters.HealthDescription,
+            blockedMs,
+            _node.Shared.ClockSkewMs
+        );
     }
 
     private MemberStatus GetMemberStatus(int member, TransportStatistics? transport)

@@ -98,9 +98,10 @@ public sealed class FirecloudNode : IExtension, IStore
 #pragma warning restore RS0030
         Drain = new NodeDrain(system, _supervisor, _coordinator);
         Drain.Register();
-        new LocalNode(this, () => [Address, .. Configuration.Members]) { GetClusterId = () => _context.Shared.ClusterId }.Register(
-            system
-        );
+        new LocalNode(this, () => [Address, .. Configuration.Members])
+        {
+            GetClusterId = () => _context.Shared.ClusterId,
+        }.Register(system);
     }
 
     /// <summary>Gets the actor system in which the node runs. The node stops when this system terminates.</summary>

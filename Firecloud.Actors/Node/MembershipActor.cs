@@ -276,7 +276,10 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         else if (message is ConfigurationUpdate)
             peer.Membership.Tell(_node.Codec.Encode(message), Self);
         else // A response has no sender, so that a member of another epoch does not respond to it.
-            peer.Membership.Tell(_node.Codec.EncodeWithoutClusterId(message), message is HeartbeatResponse ? ActorRefs.NoSender : Self);
+            peer.Membership.Tell(
+                _node.Codec.EncodeWithoutClusterId(message),
+                message is HeartbeatResponse ? ActorRefs.NoSender : Self
+            );
     }
 
     private void OnNotification(object notification)
@@ -331,7 +334,13 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         if (_lastView is null)
             return;
         var previous = _node.Shared.Service;
-        _node.Shared.Service = previous.Update(_node.Configuration, _node.Self, _lastView, _redisListeners, _node.Time.MonotonicMs());
+        _node.Shared.Service = previous.Update(
+            _node.Configuration,
+            _node.Self,
+            _lastView,
+            _redisListeners,
+            _node.Time.MonotonicMs()
+        );
         previous.MarkReplaced();
     }
 

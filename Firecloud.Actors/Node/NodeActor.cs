@@ -156,7 +156,11 @@ internal sealed class NodeActor : UntypedActor
                 .WithDispatcher(FrameFastPath.InlineDispatcherId),
             ActorNames.Clients
         );
-        _node.Shared.LocalPeer = new Peer(replica, coordinator, ActorRefs.Nobody, master, watch) { Ranges = ranges, PubSub = pubSub };
+        _node.Shared.LocalPeer = new Peer(replica, coordinator, ActorRefs.Nobody, master, watch)
+        {
+            Ranges = ranges,
+            PubSub = pubSub,
+        };
         _coordinatorCreated.TrySetResult(coordinator);
         _membership = Context.ActorOf(
             Props

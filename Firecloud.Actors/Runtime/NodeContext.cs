@@ -1,23 +1,7 @@
 using System.Reflection;
-using Akka.Actor;
 using Akka.Event;
-using Firecloud.Actors.Access;
-using Firecloud.Actors.Load;
 using Firecloud.Actors.Settings;
-using Firecloud.Common.Logs;
-using Firecloud.Common.Timing;
-using Firecloud.Protocol.Cluster;
-using Firecloud.Protocol.Coordinators.Quorums;
-using Firecloud.Protocol.Fairness;
-using Firecloud.Protocol.Gateways;
-using Firecloud.Protocol.Health;
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.PubSub;
-using Firecloud.Protocol.Safety;
-using Firecloud.Protocol.Space;
-using Firecloud.Protocol.Wire;
-using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Runtime;
 
@@ -35,7 +19,12 @@ internal sealed class NodeContext
     /// <param name="log">The node's logger, which must be thread-safe.</param>
     /// <param name="time">The clock of the node.</param>
     public NodeContext(NodeSettings settings, ConfigurationRecord? record, ulong boot, ILoggingAdapter log, TimeProvider time)
-        : this(settings, record ?? new ConfigurationRecord(settings.Configuration), boot, new SharedNodeState(settings, log, time)) { }
+        : this(
+            settings,
+            record ?? new ConfigurationRecord(settings.Configuration),
+            boot,
+            new SharedNodeState(settings, log, time)
+        ) { }
 
     private NodeContext(NodeSettings settings, ConfigurationRecord record, ulong boot, SharedNodeState shared)
     {

@@ -1,23 +1,8 @@
 using System.Collections;
-using System.Reflection;
 using Akka.Actor;
-using Akka.Event;
 using Firecloud.Actors.Access;
-using Firecloud.Actors.Load;
-using Firecloud.Actors.Settings;
-using Firecloud.Common.Logs;
-using Firecloud.Common.Timing;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Coordinators.Quorums;
-using Firecloud.Protocol.Fairness;
-using Firecloud.Protocol.Gateways;
-using Firecloud.Protocol.Health;
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.PubSub;
-using Firecloud.Protocol.Safety;
-using Firecloud.Protocol.Space;
-using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Runtime;

@@ -50,8 +50,13 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     {
         _node = node;
         _startedMs = node.Time.MonotonicMs();
-        _router = new PublishRouter(node.Self, node.Boot, node.Settings.FrameSize, node.Settings.Memory.PublishBytes, (user, messages, followsLoss) =>
-            node.Shared.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
+        _router = new PublishRouter(
+            node.Self,
+            node.Boot,
+            node.Settings.FrameSize,
+            node.Settings.Memory.PublishBytes,
+            (user, messages, followsLoss) =>
+                node.Shared.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
         );
         _surveys = new SubscriptionSurveys(_router, node.Boot);
     }

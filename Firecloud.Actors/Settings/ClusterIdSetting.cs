@@ -1,7 +1,6 @@
 using System.Globalization;
 using Firecloud.Common.Settings;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 

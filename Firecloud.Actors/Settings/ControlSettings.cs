@@ -1,6 +1,5 @@
 using Firecloud.Common.Settings;
 using Firecloud.Protocol.Cells;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 

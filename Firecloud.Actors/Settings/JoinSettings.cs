@@ -1,8 +1,6 @@
 using Firecloud.Common.Addresses;
 using Firecloud.Common.Settings;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Addresses;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 

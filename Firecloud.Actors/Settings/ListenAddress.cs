@@ -3,8 +3,6 @@ using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Common.Addresses;
 using Firecloud.Common.Settings;
-using Firecloud.Transport.Addresses;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 

@@ -1,8 +1,6 @@
 using Firecloud.Common.Addresses;
 using Firecloud.Common.Runtime;
 using Firecloud.Common.Settings;
-using Firecloud.Transport.Addresses;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 

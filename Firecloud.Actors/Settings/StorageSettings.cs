@@ -5,7 +5,6 @@ using Firecloud.Common.Runtime;
 using Firecloud.Common.Settings;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 

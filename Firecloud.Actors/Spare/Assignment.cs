@@ -5,7 +5,6 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Spare;
 

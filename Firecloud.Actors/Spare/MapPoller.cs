@@ -8,7 +8,6 @@ using Firecloud.Common.Addresses;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
-using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Actors.Spare;
 

@@ -7,7 +7,6 @@ using Akka.Dispatch;
 using Firecloud.Common.Addresses;
 using Firecloud.Common.Dispatching;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Client.Connections;
 

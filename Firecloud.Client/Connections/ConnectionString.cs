@@ -1,7 +1,5 @@
 using Firecloud.Common.Addresses;
 using Firecloud.Common.Settings;
-using Firecloud.Transport.Addresses;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Client.Connections;
 

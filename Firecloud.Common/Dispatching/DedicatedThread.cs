@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using Akka.Dispatch;
 using Firecloud.Common.Primitives;
-using Firecloud.Common.Runtime;
 
 namespace Firecloud.Common.Dispatching;
 

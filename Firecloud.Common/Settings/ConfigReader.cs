@@ -1,7 +1,6 @@
 using System.Globalization;
 using Akka.Configuration;
 using Firecloud.Common.Addresses;
-using Firecloud.Common.Runtime;
 
 namespace Firecloud.Common.Settings;
 

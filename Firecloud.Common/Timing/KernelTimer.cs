@@ -1,4 +1,3 @@
-using System.Runtime.InteropServices;
 using Firecloud.Common.Runtime;
 using Microsoft.Win32.SafeHandles;
 
@@ -24,7 +23,9 @@ internal sealed class KernelTimer : IDisposable
             return null;
         try
         {
-            return Libc.timerfd_create(ClockMonotonic, CloseOnExec) is >= 0 and var descriptor ? new KernelTimer(descriptor) : null;
+            return Libc.timerfd_create(ClockMonotonic, CloseOnExec) is >= 0 and var descriptor
+                ? new KernelTimer(descriptor)
+                : null;
         }
         catch (Exception e) when (e is DllNotFoundException or EntryPointNotFoundException)
         {

@@ -1,6 +1,5 @@
 using System.CommandLine;
 using Firecloud.Common.Settings;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands;
 

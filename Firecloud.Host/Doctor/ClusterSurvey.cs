@@ -3,7 +3,6 @@ using Firecloud.Client;
 using Firecloud.Common.Addresses;
 using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Host.Doctor;
 

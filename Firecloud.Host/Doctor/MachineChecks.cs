@@ -10,7 +10,6 @@ using Firecloud.Common.Files;
 using Firecloud.Common.Runtime;
 using Firecloud.Server.Web;
 using Firecloud.Storage;
-using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 

@@ -3,7 +3,6 @@ using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
 using Firecloud.Common.Runtime;
-using Firecloud.Host.Shell;
 
 namespace Firecloud.Host.Jobs;
 

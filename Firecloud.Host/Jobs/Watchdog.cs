@@ -1,7 +1,6 @@
 using System.ComponentModel;
 using System.Text;
 using Firecloud.Common.Runtime;
-using Firecloud.Host.Shell;
 using Microsoft.Win32.SafeHandles;
 
 namespace Firecloud.Host.Jobs;

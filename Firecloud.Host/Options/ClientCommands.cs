@@ -3,7 +3,6 @@ using System.CommandLine.Parsing;
 using Firecloud.Client;
 using Firecloud.Common.Addresses;
 using Firecloud.Host.Shell;
-using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Host.Options;
 

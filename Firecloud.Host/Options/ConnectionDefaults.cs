@@ -5,7 +5,6 @@ using Akka.Configuration;
 using Firecloud.Common.Settings;
 using Firecloud.Host.Jobs;
 using Firecloud.Host.Settings;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Options;
 

@@ -1,5 +1,4 @@
 using Firecloud.Common.Settings;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Options;
 

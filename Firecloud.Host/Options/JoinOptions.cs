@@ -1,7 +1,6 @@
 using System.CommandLine;
 using Firecloud.Common.Settings;
 using Firecloud.Host.Settings;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Options;
 

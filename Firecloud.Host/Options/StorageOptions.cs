@@ -2,7 +2,6 @@ using System.CommandLine;
 using Akka.Configuration;
 using Firecloud.Common.Settings;
 using Firecloud.Host.Settings;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Options;
 

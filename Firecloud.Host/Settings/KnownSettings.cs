@@ -3,7 +3,6 @@ using Akka.Remote;
 using Firecloud.Actors.Settings;
 using Firecloud.Common.Settings;
 using Firecloud.Transport;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Settings;
 

@@ -2,7 +2,6 @@ using System.Globalization;
 using Akka.Configuration;
 using Firecloud.Common.Addresses;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Host.Settings;
 

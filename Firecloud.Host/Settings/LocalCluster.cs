@@ -3,7 +3,6 @@ using System.Net.Sockets;
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
 using Firecloud.Common.Settings;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Settings;
 

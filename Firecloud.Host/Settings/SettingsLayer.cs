@@ -1,6 +1,5 @@
 using Akka.Configuration;
 using Firecloud.Common.Settings;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Settings;
 

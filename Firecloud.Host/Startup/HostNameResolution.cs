@@ -1,6 +1,5 @@
 using System.Net.Sockets;
 using Firecloud.Common.Addresses;
-using Firecloud.Transport.Addresses;
 using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Host.Startup;

@@ -1,6 +1,5 @@
 using System.Runtime.InteropServices;
 using Firecloud.Common.Runtime;
-using Firecloud.Host.Shell;
 using Firecloud.Server.Resp.Scripts;
 
 namespace Firecloud.Host.Startup;

@@ -1,4 +1,3 @@
-using Firecloud.Client;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;

@@ -57,7 +57,9 @@ internal sealed class MixedMemoryLoad(CancellationToken stop)
 
     public async Task RunLibraryAsync(IReadOnlyList<string> addresses)
     {
-        var clients = await Task.WhenAll(Enumerable.Range(0, ClientsPerKind).Select(_ => FirecloudClient.ConnectAsync(addresses)));
+        var clients = await Task.WhenAll(
+            Enumerable.Range(0, ClientsPerKind).Select(_ => FirecloudClient.ConnectAsync(addresses))
+        );
         var values = (int)((await clients[0].GetLimitsAsync()).MaxTransactionBytes / ValueBytes);
         await Task.WhenAll(
             RepeatAsync("Transaction", i => clients[i % clients.Length].ExecuteAsync(CreateTransaction(i), stop)),
@@ -132,7 +134,13 @@ internal sealed class MixedMemoryLoad(CancellationToken stop)
                     Successes.AddOrUpdate(kind, 1, (_, count) => count + 1);
                 }
                 catch (Exception e)
-                    when (e is FirecloudException or IOException or SocketException or HttpRequestException or OperationCanceledException)
+                    when (e
+                            is FirecloudException
+                                or IOException
+                                or SocketException
+                                or HttpRequestException
+                                or OperationCanceledException
+                    )
                 {
                     await Task.Delay(100);
                 }

@@ -181,13 +181,7 @@ internal sealed class Admission(Proposer proposer)
         {
             // Redirect the client instead of forwarding its request. The shard owner trusts requests that a member forwards, so
             // it would not verify the ballot that the client supplied.
-            _context.Outbox.Reply(
-                origin,
-                CreateReply(request, ReplyStatus.Redirect) with
-                {
-                    Ballot = _context.Cell.HighestSeen,
-                }
-            );
+            _context.Outbox.Reply(origin, CreateReply(request, ReplyStatus.Redirect) with { Ballot = _context.Cell.HighestSeen });
             return;
         }
         // To verify the requested ballot, this node must take over the shard. Apply the rate limit for takeovers, so that an

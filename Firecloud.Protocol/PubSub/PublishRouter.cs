@@ -18,7 +18,8 @@ internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, lon
     private long _droppedForFormerCells;
 
     /// <summary>Gets the Pub/Sub outbox and inbox for the local cell.</summary>
-    public CellExchange Home { get; } = new(new PublishOutbox(self, boot, maxBatchBytes, maxRetainedBytes), new PublishInbox(deliver));
+    public CellExchange Home { get; } =
+        new(new PublishOutbox(self, boot, maxBatchBytes, maxRetainedBytes), new PublishInbox(deliver));
 
     /// <summary>Gets the Pub/Sub outbox and inbox for each remote cell.</summary>
     public Dictionary<int, CellExchange>.ValueCollection Others => _others.Values;

@@ -1,5 +1,3 @@
-using Firecloud.Protocol.Messages;
-
 namespace Firecloud.Protocol.Replicas;
 
 /// <summary>Decides when a replica runs a step of bulk work, and which task runs. The tasks take turns.</summary>

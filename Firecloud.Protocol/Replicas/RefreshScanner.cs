@@ -15,7 +15,13 @@ namespace Firecloud.Protocol.Replicas;
 /// <param name="self">The replica's member index.</param>
 /// <param name="limits">The limits of the replica.</param>
 /// <param name="send">Sends a request to the coordinator of a member.</param>
-internal sealed class RefreshScanner(IRecordStore store, Configuration initial, int self, ReplicaLimits limits, Action<int, RefreshRequest> send)
+internal sealed class RefreshScanner(
+    IRecordStore store,
+    Configuration initial,
+    int self,
+    ReplicaLimits limits,
+    Action<int, RefreshRequest> send
+)
 {
     /// <summary>
     /// The time in milliseconds that the scanner waits after a value expires before reporting it. The wait gives a client request

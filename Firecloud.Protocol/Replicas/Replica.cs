@@ -10,8 +10,8 @@
 // included in the next one.
 //
 // Flush holds responses back until the sync completes. Only operations that depend solely on synced state bypass the sync.
-using Firecloud.Common.Primitives;
 using System.Diagnostics.CodeAnalysis;
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -70,7 +70,12 @@ internal sealed class Replica
         _marks = new LogMarks(store, configuration.Shards, random);
         _deltas = new DeltaResolver(store, configuration.Shards, limits.NowMicros);
         var occupant = ReplicaSeat.GetOccupant(configuration, self);
-        _seat = new ReplicaSeat(self, address is null ? occupant : address with { JoinedInEpoch = occupant.JoinedInEpoch }, store, _rules);
+        _seat = new ReplicaSeat(
+            self,
+            address is null ? occupant : address with { JoinedInEpoch = occupant.JoinedInEpoch },
+            store,
+            _rules
+        );
         StartEpoch(configuration);
     }
 
@@ -100,9 +105,7 @@ internal sealed class Replica
     /// member, and has a complete store that was created for this member.
     /// </summary>
     public bool CanVote =>
-        _view.State == NodeState.Voting
-        && _seat.MayVoteIn(Configuration)
-        && _bulk.Eraser is not { BlocksVoting: true };
+        _view.State == NodeState.Voting && _seat.MayVoteIn(Configuration) && _bulk.Eraser is not { BlocksVoting: true };
 
     /// <inheritdoc cref="ReplicaSeat.IsIn"/>
     public bool IsMember => _seat.IsIn(Configuration);
@@ -452,7 +455,10 @@ internal sealed class Replica
         Snapshots.AbortPauses();
         if (record.Configuration.Epoch != Configuration.Epoch)
         {
-            var notifications = Current.Immediate.GetHostNotifications().Concat(Current.AfterSync.GetHostNotifications()).ToArray();
+            var notifications = Current
+                .Immediate.GetHostNotifications()
+                .Concat(Current.AfterSync.GetHostNotifications())
+                .ToArray();
             StartEpoch(record.Configuration);
             _seat.OnInstalled(record.Configuration);
             foreach (var notification in notifications)
@@ -574,7 +580,8 @@ internal sealed class Replica
         Current.Immediate.Add(ReplicaReceiver.Coordinator, _self, new PromisedBallots(promised));
     }
 
-    private void SendToCoordinator(int member, object message) => Current.Immediate.Add(ReplicaReceiver.Coordinator, member, message);
+    private void SendToCoordinator(int member, object message) =>
+        Current.Immediate.Add(ReplicaReceiver.Coordinator, member, message);
 
     private void SendToReplica(int member, object message) => Current.AfterSync.Add(ReplicaReceiver.Replica, member, message);
 

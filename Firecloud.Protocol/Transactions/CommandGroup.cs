@@ -237,8 +237,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             yield break;
         if (Workspace.NeedsLock)
             yield break;
-        var operation = key.Changes.CommitOperation
-            ?? new CheckOperation(key.Read.Chosen, key.MustSettle(context.Rules));
+        var operation = key.Changes.CommitOperation ?? new CheckOperation(key.Read.Chosen, key.MustSettle(context.Rules));
         var commit = new Phase([(key.Key, operation)], timeoutMs) { Filter = Workspace.Filter, IsCommit = true };
         yield return commit;
         if (commit.Results[0] is { Kind: ResultKind.Done, Outcome: not Outcome.Applied })

@@ -302,7 +302,9 @@ internal static class GatewayCodec
                 | (operation.Restore is null ? 0 : IsForLostCell)
             )
         );
-        writer.WriteOptionalBytes(operation is AtomicReadOperation read ? AtomicReadCodec.EncodeKeys(read.Keys) : operation.Value);
+        writer.WriteOptionalBytes(
+            operation is AtomicReadOperation read ? AtomicReadCodec.EncodeKeys(read.Keys) : operation.Value
+        );
         switch (operation.Kind)
         {
             case OperationKind.Put:
@@ -426,7 +428,8 @@ internal static class GatewayCodec
         validationError = null;
         var operation =
             kind == OperationKind.Update ? ReadUpdate(ref reader, flags, value, out validationError)
-            : kind == OperationKind.Get && value is not null ? new AtomicReadOperation(AtomicReadCodec.DecodeKeys(key, value, ref reader))
+            : kind == OperationKind.Get && value is not null
+                ? new AtomicReadOperation(AtomicReadCodec.DecodeKeys(key, value, ref reader))
             : kind == OperationKind.Pull ? new PullOperation(reader.ReadEpoch())
             : kind == OperationKind.Check ? TransactionCodec.ReadCheck(ref reader, (flags & SettlesKey) != 0)
             : kind is >= OperationKind.Lock and <= OperationKind.Finish

@@ -7,7 +7,6 @@ using Firecloud.Actors.Settings;
 using Firecloud.Common.Runtime;
 using Firecloud.Common.Settings;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Server.Access;
 

@@ -22,7 +22,8 @@ internal static class ClientOverhead
     private const int MaxReadAheadBytes = 64 * 1024;
 
     /// <summary>Returns the maximum number of clients that fit into the planned memory of the connections.</summary>
-    public static int GetMaxClients(long plannedBytes) => (int)Math.Min(plannedBytes / MemoryPlan.BytesPerConnection, int.MaxValue);
+    public static int GetMaxClients(long plannedBytes) =>
+        (int)Math.Min(plannedBytes / MemoryPlan.BytesPerConnection, int.MaxValue);
 
     /// <summary>Returns the maximum number of unauthenticated connections, whose handshakes may use half as much.</summary>
     public static int GetMaxUnauthenticated(long plannedBytes) =>

@@ -92,7 +92,10 @@ public abstract class ConversationTestKit : TestKit
         where TActor : ActorBase
     {
         var settings = NodeSettings.From(ConfigurationFactory.ParseString($"firecloud.node = {member}").WithFallback(Settings));
-        _node = new NodeContext(settings, record: null, BootId, Logging.GetLogger(Sys, "node"), Time) { Shared = { ClusterId = ClusterId } };
+        _node = new NodeContext(settings, record: null, BootId, Logging.GetLogger(Sys, "node"), Time)
+        {
+            Shared = { ClusterId = ClusterId },
+        };
         Peer[] peers =
         [
             .. Enumerable

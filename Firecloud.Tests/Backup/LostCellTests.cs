@@ -69,7 +69,15 @@ public sealed class LostCellTests : IDisposable
         Assert.Contains("is being restored", (await cluster.GetAsync(0, lost[^1])).Message);
         Assert.Equal(lost.Length, (await restore.RunAsync(full, null, default)).Records);
 
-        var late = await client.RunAsync(lost[0], Operation.Put([1]) with { Restore = new(RecordVersion.None) }, Timeout, default);
+        var late = await client.RunAsync(
+            lost[0],
+            Operation.Put([1]) with
+            {
+                Restore = new(RecordVersion.None),
+            },
+            Timeout,
+            default
+        );
         Assert.Contains("is not being restored", late.Message);
         foreach (var key in lost)
             Assert.Equal("old", (await client.GetAsync(key))?.Text);

@@ -6,7 +6,6 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
-using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Backup;

@@ -199,7 +199,9 @@ public sealed class CellWatchTests
     [Fact]
     public async Task Publication_waits_for_the_responsive_members_of_other_cells_and_counts_their_receivers()
     {
-        var router = new PublishRouter(self: 0, boot: 1, maxBatchBytes: 1024, maxRetainedBytes: 16 << 20, (_, _, _) => throw new NotSupportedException());
+        var router = new PublishRouter(self: 0, boot: 1, maxBatchBytes: 1024, maxRetainedBytes: 16 << 20, (_, _, _) =>
+            throw new NotSupportedException()
+        );
         router.SetConfiguration(Home.WithPlacement(new Placement(0, Unmoved)));
         router.SetLinkStates(isReachable: _ => true, isSuspected: _ => false, nowMs: 0);
         var publication = new Publication("ann", [new ChannelMessage([1], [2])]);

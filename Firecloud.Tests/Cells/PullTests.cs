@@ -262,11 +262,7 @@ public sealed class PullTests
         Assert.Equal(ReplyStatus.SourceUnavailable, _target.ReplyTo(1)!.Status);
     }
 
-    private static Operation Restore(uint savedEpoch) =>
-        Make.Put("saved") with
-        {
-            Restore = new(CreateVersion(savedEpoch)),
-        };
+    private static Operation Restore(uint savedEpoch) => Make.Put("saved") with { Restore = new(CreateVersion(savedEpoch)) };
 
     private static OwnerHarness CreateOwner(ClusterMap map, int cell) =>
         new(

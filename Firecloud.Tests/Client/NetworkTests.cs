@@ -21,7 +21,6 @@ using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
-using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Management;
 using Microsoft.Extensions.Logging.Abstractions;
 using Xunit;

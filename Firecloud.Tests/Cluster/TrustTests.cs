@@ -3,7 +3,6 @@ using System.Reflection;
 using Akka.Actor;
 using Firecloud.Actors.Control;
 using Firecloud.Client;
-using Firecloud.Common.Settings;
 using Firecloud.Host.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

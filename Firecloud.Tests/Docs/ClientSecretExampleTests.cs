@@ -1,6 +1,5 @@
 using System.Text.RegularExpressions;
 using Akka.Configuration;
-using Firecloud.Common.Settings;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Settings;
 using Xunit;

@@ -12,7 +12,6 @@ using Firecloud.Client;
 using Firecloud.Common.Settings;
 using Firecloud.Hosting;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.Transport.Settings;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;

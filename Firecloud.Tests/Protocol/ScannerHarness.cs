@@ -15,7 +15,10 @@ internal sealed class ScannerHarness
     private long _nowMs;
 
     public ScannerHarness(IRecordStore store, Configuration configuration) =>
-        (_scanner, _configuration) = (new RefreshScanner(store, configuration, 0, Limits, (_, request) => _sent.Add(request)), configuration);
+        (_scanner, _configuration) = (
+            new RefreshScanner(store, configuration, 0, Limits, (_, request) => _sent.Add(request)),
+            configuration
+        );
 
     public Queue<(Key Key, long ValueBytes)> TooOldKeys => _scanner.TooOldKeys;
 

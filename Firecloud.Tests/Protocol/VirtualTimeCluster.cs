@@ -42,7 +42,9 @@ internal sealed class VirtualTimeCluster
         };
         _scanners =
         [
-            .. Stores.Select((s, i) => new RefreshScanner(s, _configuration, i, replicaLimits, (to, request) => Report(i, to, request))),
+            .. Stores.Select(
+                (s, i) => new RefreshScanner(s, _configuration, i, replicaLimits, (to, request) => Report(i, to, request))
+            ),
         ];
         Nodes =
         [

@@ -242,7 +242,7 @@ public sealed class ClientFailoverTests
             await UntilAsync(() => counters.Min() > target || clients.IsCompleted);
             await cause();
             await clients;
-            await UntilAsync(() => cluster.Servers[from].Resp!.Context.ClientCount == 0);
+            await UntilAsync(() => cluster.Servers[from].Resp!.Clients.Count == 0);
             Assert.Matches($" {cluster.Servers[to].RespEndPoint!.Port}\"]$", await announcement);
             await using var reader = await cluster.ConnectAsync(to);
             foreach (var (index, value) in counters.Index())
@@ -273,7 +273,7 @@ public sealed class ClientFailoverTests
         await client.SendAsync(RespClient.EncodeCommand(["PSUBSCRIBE", .. patterns]));
         foreach (var _ in patterns)
             await client.ReadAsync();
-        var connection = cluster.Servers[0].Resp!.Context.Connections.Single(each => each.Notifications.PatternCount > 0);
+        var connection = cluster.Servers[0].Resp!.Clients.Connections.Single(each => each.Notifications.PatternCount > 0);
 
         connection.Notifications.Announce(SentinelCommands.CreateSwitchMessages("name", "a:1", "b:2")[0]);
 

@@ -192,7 +192,10 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
         await Cluster.UntilAsync(1, status => status.Counters["pubsubSubscriptions"] == 0);
         Assert.Equal(
             (0, 0),
-            (Cluster.Resp(1).Context.Channels.Channels.Count, Cluster.Resp(1).Context.Channels.CountPatterns(new("any", default, [])))
+            (
+                Cluster.Resp(1).Context.Channels.Channels.Count,
+                Cluster.Resp(1).Context.Channels.CountPatterns(new("any", default, []))
+            )
         );
     }
 

@@ -138,7 +138,10 @@ public sealed class RespFairnessTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("PING");
-        var (pool, flow) = (cluster.Resp(0).Context.Memory.CommandReservations, cluster.Resp(0).Clients.Active.Single().Account.Flow);
+        var (pool, flow) = (
+            cluster.Resp(0).Context.Memory.CommandReservations,
+            cluster.Resp(0).Clients.Active.Single().Account.Flow
+        );
         Assert.True(pool.TryAcquire(flow.Principal, pool.Capacity / 2));
         var longPipeline = client.PipelineAsync([.. Enumerable.Repeat<string[]>(["INCR", "n"], 100)]);
         await using var other = await cluster.ConnectAsync();

@@ -81,7 +81,10 @@ public sealed class RespMemoryTests
                 greedy.Add(await cluster.ConnectAsync());
                 await TrySendAsync(greedy[^1], [.. "MULTI\r\n"u8, .. echo, .. echo[..^10]]);
             }
-            await Polling.UntilAsync(() => cluster.Resp(0).Context.Counters.Evicted >= 14, "clients above the memory limit are evicted");
+            await Polling.UntilAsync(
+                () => cluster.Resp(0).Context.Counters.Evicted >= 14,
+                "clients above the memory limit are evicted"
+            );
             Assert.Equal("+OK", await wellBehaved.ExecuteAsync("SET", "k", "v"));
         }
         finally

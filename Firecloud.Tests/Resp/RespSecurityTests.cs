@@ -133,7 +133,11 @@ public sealed class RespSecurityTests
         await using (var open = await InProcessCluster.StartWithRespAsync("", 2, 1))
         {
             Assert.False(open.Resp(0).Admission.AcceptsRemoteClients);
-            Assert.StartsWith("DENIED ", open.Resp(0).Admission.GetRejectionReason(IPAddress.Parse("192.0.2.1")), StringComparison.Ordinal);
+            Assert.StartsWith(
+                "DENIED ",
+                open.Resp(0).Admission.GetRejectionReason(IPAddress.Parse("192.0.2.1")),
+                StringComparison.Ordinal
+            );
             Assert.Null(open.Resp(0).Admission.GetRejectionReason(IPAddress.Loopback));
         }
         await using var off = await InProcessCluster.StartWithRespAsync("protected-mode = off", 2, 1);

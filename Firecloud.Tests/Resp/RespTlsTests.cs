@@ -12,7 +12,6 @@ using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
-using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

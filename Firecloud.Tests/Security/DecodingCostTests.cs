@@ -119,7 +119,10 @@ public sealed class DecodingCostTests
         Assert.Equal(16, Fill("second"));
 
         int Fill(string client) =>
-            Enumerable.Range(0, 1000).TakeWhile(_ => backlogs.TryAdd(client, ClientService.Coordinator, new Frame(bytes))).Count();
+            Enumerable
+                .Range(0, 1000)
+                .TakeWhile(_ => backlogs.TryAdd(client, ClientService.Coordinator, new Frame(bytes)))
+                .Count();
     }
 
     // Nodes of all versions must agree on which roots are valid, because that decides whether a commit record counts.

@@ -9,7 +9,6 @@ using Firecloud.Host.Doctor;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
-using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Security;

@@ -1,5 +1,4 @@
 using Firecloud.Common.Settings;
-using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Settings;

@@ -3,7 +3,6 @@
 // To bound memory, the oldest range is discarded when there are too many gaps, and all lower packet numbers are then treated as
 // duplicates. This is safe because the sender declares such a packet lost and retransmits its frames in a new packet.
 using Firecloud.Common.Primitives;
-using Firecloud.Common.Runtime;
 
 namespace Firecloud.Transport.Datagrams;
 

@@ -2,7 +2,6 @@
 // length, and the remaining bits hold the big-endian value. Most IDs, lengths and offsets need only one or two bytes.
 using System.Buffers.Binary;
 using Firecloud.Common.Primitives;
-using Firecloud.Common.Runtime;
 
 namespace Firecloud.Transport.Datagrams;
 

@@ -8,7 +8,6 @@ using System.Net.Sockets;
 using System.Text;
 using Akka.Actor;
 using Firecloud.Common.Addresses;
-using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sockets;
 

@@ -13,7 +13,6 @@
 // The router selects the shortest working path and prefers lower member IDs. A working path is replaced only by a shorter path
 // that has been stable for the hold-down time. A failed path is replaced immediately, preferably by a stable path.
 using Firecloud.Common.Primitives;
-using Firecloud.Common.Runtime;
 
 namespace Firecloud.Transport.Routing;
 

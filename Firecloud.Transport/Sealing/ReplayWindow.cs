@@ -1,6 +1,5 @@
 // Detects replayed packets with a sliding bitmap of recently received packet numbers (as in RFC 4303, section 3.4.3).
 using Firecloud.Common.Primitives;
-using Firecloud.Common.Runtime;
 
 namespace Firecloud.Transport.Sealing;
 

@@ -3,7 +3,6 @@
 // This code does no I/O and reads no clock. The caller passes in the time in microseconds and supplies the lists that receive
 // acknowledged and lost packets.
 using Firecloud.Common.Primitives;
-using Firecloud.Common.Runtime;
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 

@@ -12,7 +12,6 @@ using System.Buffers;
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
 using Firecloud.Common.Primitives;
-using Firecloud.Common.Runtime;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
 

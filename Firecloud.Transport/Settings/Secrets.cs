@@ -1,7 +1,6 @@
 // Error messages in this file must never contain a secret.
 using System.Buffers.Text;
 using System.Security.Cryptography;
-using System.Text.RegularExpressions;
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
 using Firecloud.Common.Settings;

@@ -4,7 +4,6 @@
 // This class is thread-safe without locks, because each thread has its own batch.
 using System.Net;
 using Firecloud.Common.Primitives;
-using Firecloud.Common.Runtime;
 using Firecloud.Common.Timing;
 
 namespace Firecloud.Transport.Sockets;

@@ -59,7 +59,14 @@ internal static class LinuxSockets
     public static int Send(SafeSocketHandle socket, ReadOnlySpan<byte> datagram, SocketAddress to)
     {
         ref var address = ref MemoryMarshal.GetReference(to.Buffer.Span);
-        var bytes = Libc.sendto(socket, ref MemoryMarshal.GetReference(datagram), datagram.Length, DontWait, ref address, to.Size);
+        var bytes = Libc.sendto(
+            socket,
+            ref MemoryMarshal.GetReference(datagram),
+            datagram.Length,
+            DontWait,
+            ref address,
+            to.Size
+        );
         return bytes < 0 ? -1 : 1;
     }
 
@@ -90,7 +97,6 @@ internal static class LinuxSockets
         array[0] = value;
         return array;
     }
-
 }
 
 /// <summary>

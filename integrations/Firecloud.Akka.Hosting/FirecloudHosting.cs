@@ -4,7 +4,6 @@ using Akka.Hosting;
 using Firecloud.Client;
 using Firecloud.Client.Connections;
 using Firecloud.Common.Settings;
-using Firecloud.Transport.Settings;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 

@@ -5,7 +5,6 @@ using Akka.DependencyInjection;
 using Firecloud.Client;
 using Firecloud.Common.Settings;
 using Firecloud.Protocol.Gateways;
-using Firecloud.Transport.Settings;
 using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Hosting;

@@ -3,7 +3,6 @@ using Akka.Configuration;
 using Akka.Hosting;
 using Firecloud.Actors.Node;
 using Firecloud.Common.Settings;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Hosting;
 

@@ -3,7 +3,6 @@ using Akka.Actor;
 using Akka.Configuration;
 using Akka.Remote;
 using Firecloud.Actors.Node;
-using Firecloud.Common.Runtime;
 using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Server;

@@ -1,7 +1,6 @@
 using System.Reflection;
 using System.Text.RegularExpressions;
 using System.Xml.Linq;
-using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Engine;
 using Firecloud.Simulator.Mutation;

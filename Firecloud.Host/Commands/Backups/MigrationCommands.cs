@@ -8,7 +8,6 @@ using Firecloud.Host.Backup;
 using Firecloud.Host.Migration;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands.Backups;
 

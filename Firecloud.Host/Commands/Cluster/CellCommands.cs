@@ -5,7 +5,6 @@ using Firecloud.Common.Addresses;
 using Firecloud.Host.Options;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Host.Commands.Cluster;
 

@@ -9,7 +9,6 @@ using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Host.Commands.Cluster;
 

@@ -1,7 +1,6 @@
 using Firecloud.Common.Files;
 using Firecloud.Common.Settings;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands.Node;
 

@@ -7,7 +7,6 @@ using Firecloud.Common.Settings;
 using Firecloud.Host.Options;
 using Firecloud.Host.Settings;
 using Firecloud.Host.Shell;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands.Node;
 

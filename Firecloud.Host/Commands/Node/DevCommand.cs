@@ -8,7 +8,6 @@ using Firecloud.Host.Options;
 using Firecloud.Host.Settings;
 using Firecloud.Host.Shell;
 using Firecloud.Host.Startup;
-using Firecloud.Transport.Settings;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;

@@ -1,7 +1,6 @@
 using System.Text.RegularExpressions;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
-using Firecloud.Common.Settings;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands.Node;

@@ -3,7 +3,6 @@ using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Common.Addresses;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Host.Commands.Node;
 

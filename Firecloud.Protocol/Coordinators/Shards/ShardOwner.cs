@@ -149,8 +149,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>Returns the ballot to report for a request that was not executed. A redirect follows that ballot.</summary>
-    public Ballot GetBallotFor(ReplyStatus status) =>
-        status == ReplyStatus.Redirect ? context.Cell.HighestSeen : HighestSeen;
+    public Ballot GetBallotFor(ReplyStatus status) => status == ReplyStatus.Redirect ? context.Cell.HighestSeen : HighestSeen;
 
     /// <summary>Returns the state of a key if its record is cached, and otherwise null.</summary>
     public KeyState? FindLoaded(Key key) => _keys.Find(key) is { Latest: not null, PendingPrepare: null } state ? state : null;

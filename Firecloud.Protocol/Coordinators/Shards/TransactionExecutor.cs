@@ -60,9 +60,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         if (state.Lock?.Version == check.ReadVersion)
             context.LockWaits.Renewals.Renew(state, context.NowMs);
         // A commit that is being logged may already be visible in a shard that has a new owner.
-        var passes =
-            !state.IsCommitting
-            && context.Rules.Transactions.PassesCheck(state.LastChange, check.ReadVersion);
+        var passes = !state.IsCommitting && context.Rules.Transactions.PassesCheck(state.LastChange, check.ReadVersion);
         if (!passes)
             context.Node.TransactionCounters.Conflicts++;
         var reply = owner.Replies.WithoutValue(

@@ -1,34 +1,5 @@
-using System.Collections.Concurrent;
-using System.Net;
-using System.Net.Sockets;
-using System.Text;
-using Akka.Actor;
-using Akka.Configuration;
-using Akka.Event;
-using Firecloud.Actors.Access;
-using Firecloud.Actors.Node;
-using Firecloud.Actors.Settings;
-using Firecloud.Common.Runtime;
 using Firecloud.Common.Timing;
-using Firecloud.Protocol.Messages;
-using Firecloud.Protocol.PubSub;
-using Firecloud.Server.Access;
-using Firecloud.Server.Limits;
-using Firecloud.Server.Listeners;
-using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Execution;
-using Firecloud.Server.Resp.Push;
-using Firecloud.Server.Resp.Switchovers;
-using Firecloud.Storage;
-using Microsoft.AspNetCore.Builder;
-using Microsoft.AspNetCore.Connections;
-using Microsoft.AspNetCore.Connections.Features;
-using Microsoft.AspNetCore.Hosting.Server;
-using Microsoft.AspNetCore.Hosting.Server.Features;
-using Microsoft.AspNetCore.Http.Features;
-using Microsoft.AspNetCore.Server.Kestrel.Core;
-using Microsoft.Extensions.DependencyInjection;
-using Microsoft.Extensions.Hosting;
 
 namespace Firecloud.Server.Resp.Connections;
 
@@ -81,11 +52,15 @@ internal sealed class ConnectionTimeouts(ServerContext server, ClientTable clien
         if (server.Settings.IdleTimeoutMs == 0)
             return;
         foreach (
-            var client in clients.Connections.Where(c => c.IsWaiting && c.Session.LastActivityMs < checkMs - server.Settings.IdleTimeoutMs)
+            var client in clients.Connections.Where(c =>
+                c.IsWaiting && c.Session.LastActivityMs < checkMs - server.Settings.IdleTimeoutMs
+            )
         )
         {
             if (!client.Notifications.IsListening)
-                client.Abort($"The connection was idle for over {server.Settings.IdleTimeoutMs} ms (firecloud.resp.idle-timeout).");
+                client.Abort(
+                    $"The connection was idle for over {server.Settings.IdleTimeoutMs} ms (firecloud.resp.idle-timeout)."
+                );
         }
     }
 }

@@ -60,7 +60,12 @@ internal sealed class RespConnection : IClientContext
         _readsStopped = new CancellationTokenSource(Timeout.InfiniteTimeSpan, server.Context.Time);
         Session = session;
         Presence = new ClientPresence(context, server.Context.Node);
-        Account = new ClientAccount(server.Context.Budget, slot.Address, $"{(session.RemoteEndPoint as IPEndPoint)?.Address}", Presence)
+        Account = new ClientAccount(
+            server.Context.Budget,
+            slot.Address,
+            $"{(session.RemoteEndPoint as IPEndPoint)?.Address}",
+            Presence
+        )
         {
             Terminated = _termination.Token,
             ReadsStopped = _readsStopped.Token,

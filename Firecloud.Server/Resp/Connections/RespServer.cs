@@ -1,5 +1,4 @@
 // Kestrel accepts the connections and handles TLS (see RespHost), and a RespConnection serves each of them.
-using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
@@ -15,7 +14,6 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Access;
 using Firecloud.Server.Limits;
-using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
@@ -23,10 +21,8 @@ using Firecloud.Server.Resp.Switchovers;
 using Firecloud.Storage;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Connections;
-using Microsoft.AspNetCore.Connections.Features;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Features;
-using Microsoft.AspNetCore.Http.Features;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
@@ -285,7 +281,11 @@ internal sealed class RespServer : IAsyncDisposable
         SentinelAddress = byMode.GetValueOrDefault(ListenerMode.Sentinel);
         ClusterAddress = byMode.GetValueOrDefault(ListenerMode.Cluster);
         var server = GetAdvertised(Address, Context.Settings.Listen, Context.Settings.AdvertisedAddress);
-        var sentinel = GetAdvertised(SentinelAddress, Context.Settings.SentinelListen, Context.Settings.AdvertisedSentinelAddress);
+        var sentinel = GetAdvertised(
+            SentinelAddress,
+            Context.Settings.SentinelListen,
+            Context.Settings.AdvertisedSentinelAddress
+        );
         var cluster = GetAdvertised(ClusterAddress, Context.Settings.ClusterListen, Context.Settings.AdvertisedClusterAddress);
         _ = Switchover.RunAsync(new RedisListeners(server, sentinel) { Cluster = cluster }, _stopping.Token);
         if (SentinelAddress is not null)

@@ -31,7 +31,9 @@ internal sealed class SwitchAnnouncer(RespServer server)
 
     private void Announce(string previous, string primary)
     {
-        foreach (var message in SentinelCommands.CreateSwitchMessages(server.Context.Settings.SentinelServiceName, previous, primary))
+        foreach (
+            var message in SentinelCommands.CreateSwitchMessages(server.Context.Settings.SentinelServiceName, previous, primary)
+        )
             Send(message, ListenerMode.Sentinel);
         // StackExchange.Redis subscribes at only one Sentinel, which may have failed with the previous primary.
         Send(StackExchangeRules.CheckRequest, ListenerMode.Standalone);
@@ -43,7 +45,10 @@ internal sealed class SwitchAnnouncer(RespServer server)
         {
             await Task.Delay(StackExchangeRules.CheckRequestInterval, stopping);
             // During a check, the client spreads its commands over several nodes. A pause would prolong that.
-            if (server.Switchover.Pause is null && server.Clients.Connections.Any(client => client.Session.StackExchange.NeedsCheck))
+            if (
+                server.Switchover.Pause is null
+                && server.Clients.Connections.Any(client => client.Session.StackExchange.NeedsCheck)
+            )
                 Send(StackExchangeRules.CheckRequest, ListenerMode.Standalone);
         }
     }

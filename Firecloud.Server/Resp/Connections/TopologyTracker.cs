@@ -25,7 +25,9 @@ internal sealed class TopologyTracker(RespServer server, string address)
             {
                 await Task.WhenAny(service.Replaced, Task.Delay(PollInterval, stopping));
             } while (
-                !stopping.IsCancellationRequested && !service.Replaced.IsCompleted && ReferenceEquals(cells, server.Context.Node.Cells)
+                !stopping.IsCancellationRequested
+                && !service.Replaced.IsCompleted
+                && ReferenceEquals(cells, server.Context.Node.Cells)
             );
         }
     }

@@ -6,7 +6,6 @@ using System.Runtime.InteropServices;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Common.Primitives;
-using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
 using KeraLua;
 using static Firecloud.Server.Resp.Scripts.LuaApi;

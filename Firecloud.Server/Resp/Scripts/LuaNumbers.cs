@@ -2,7 +2,6 @@ using System.Buffers;
 using System.Globalization;
 using System.Text;
 using Firecloud.Common.Primitives;
-using Firecloud.Protocol.Model;
 
 namespace Firecloud.Server.Resp.Scripts;
 

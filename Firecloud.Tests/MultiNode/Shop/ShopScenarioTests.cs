@@ -12,7 +12,6 @@ using Firecloud.Hosting;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Settings;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -1,7 +1,6 @@
 using System.CommandLine;
 using System.Numerics;
 using Firecloud.Bench.Load;
-using Firecloud.Common.Primitives;
 using static System.FormattableString;
 using ProgramVersion = Firecloud.TestSupport.Processes.ProgramVersion;
 using SetupException = Firecloud.TestSupport.Processes.SetupException;

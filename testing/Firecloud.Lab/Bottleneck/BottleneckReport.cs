@@ -1,4 +1,3 @@
-using Firecloud.Common.Primitives;
 using Firecloud.Lab.Report;
 using ScottPlot;
 using static System.FormattableString;

@@ -1,4 +1,3 @@
-using Firecloud.Common.Primitives;
 using Firecloud.Lab.Stores;
 using static System.FormattableString;
 

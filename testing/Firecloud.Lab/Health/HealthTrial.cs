@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using Firecloud.Client;
-using Firecloud.Common.Primitives;
 using Firecloud.Host.Backup;
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Faults;

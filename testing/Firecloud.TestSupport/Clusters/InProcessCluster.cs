@@ -13,7 +13,6 @@ using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.TestSupport.Clusters;

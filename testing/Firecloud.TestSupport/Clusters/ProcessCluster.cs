@@ -6,7 +6,6 @@ using Firecloud.Client;
 using Firecloud.Common.Settings;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.TestSupport.Clusters;
 

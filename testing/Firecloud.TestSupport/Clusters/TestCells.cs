@@ -2,7 +2,6 @@ using Firecloud.Common.Settings;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.TestSupport.Clusters;
 

@@ -6,7 +6,6 @@ using Firecloud.Actors.Spare;
 using Firecloud.Common.Settings;
 using Firecloud.Server;
 using Firecloud.Server.Web;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.TestSupport.Clusters;
 

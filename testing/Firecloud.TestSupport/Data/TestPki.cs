@@ -5,7 +5,6 @@ using System.Security.Cryptography.X509Certificates;
 using Firecloud.Common.Settings;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Processes;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.TestSupport.Data;
 

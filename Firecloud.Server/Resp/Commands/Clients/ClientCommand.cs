@@ -226,7 +226,9 @@ internal static class ClientCommand
                     return Fail(RespErrors.Syntax);
             }
         }
-        var targets = call.Server.Clients.Active.Where(c => (!skipSelf || c != call.Client) && filters.TrueForAll(f => f(c))).ToList();
+        var targets = call
+            .Server.Clients.Active.Where(c => (!skipSelf || c != call.Client) && filters.TrueForAll(f => f(c)))
+            .ToList();
         foreach (var client in targets)
             CloseClient(call, client);
         return writer => writer.Integer(targets.Count);

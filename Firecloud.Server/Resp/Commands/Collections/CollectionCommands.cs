@@ -38,7 +38,17 @@ internal static class CollectionCommands
 
     /// <summary>Defines HSCAN, SSCAN or ZSCAN.</summary>
     public static CommandSpec DefineScan(string name, string content, string options = "") =>
-        new(name, -3, Reads) { Syntax = $"key cursor [MATCH pattern] [COUNT count]{options}", Since = "2.8.0", Keys = KeyPositions.One, Summary = $"Returns a cursor and the next {content}. Start with the cursor 0, and continue at any node until it is 0 again.", Differences = OrderDifference, Plan = Scan, IsExpensive = true, };
+        new(name, -3, Reads)
+        {
+            Syntax = $"key cursor [MATCH pattern] [COUNT count]{options}",
+            Since = "2.8.0",
+            Keys = KeyPositions.One,
+            Summary =
+                $"Returns a cursor and the next {content}. Start with the cursor 0, and continue at any node until it is 0 again.",
+            Differences = OrderDifference,
+            Plan = Scan,
+            IsExpensive = true,
+        };
 
     /// <summary>
     /// Parses a choice of two keywords. Returns false for the first, true for the second, and null for anything else.

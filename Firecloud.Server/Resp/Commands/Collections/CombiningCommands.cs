@@ -65,9 +65,21 @@ internal static class CombiningCommands
             Output.Stored => $"Replaces the destination with {members}, and returns their number.",
             _ => $"Returns the number of {members["the ".Length..]}, but at most a nonzero limit.",
         };
-        return new(name, arity, stores ? Writes : Reads) { Syntax = syntax, Since = since, Keys = countAt == 0 ? KeyPositions.All
+        return new(name, arity, stores ? Writes : Reads)
+        {
+            Syntax = syntax,
+            Since = since,
+            Keys =
+                countAt == 0 ? KeyPositions.All
                 : stores ? KeyPositions.One with { CountAt = countAt }
-                : new KeyPositions { CountAt = countAt }, Summary = summary, Differences = "The number of members that the command reads is limited. See [Collections](redis-protocol.md#collections).", Plan = call => Plan(call, op, output), Atomicity = CommandSpec.AtomicOverAllKeys, IsExpensive = true, };
+                : new KeyPositions { CountAt = countAt },
+            Summary = summary,
+            Differences =
+                "The number of members that the command reads is limited. See [Collections](redis-protocol.md#collections).",
+            Plan = call => Plan(call, op, output),
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            IsExpensive = true,
+        };
     }
 
     private static ResponseWriter Plan(CommandCall call, SetOperator op, Output output)

@@ -16,25 +16,112 @@ internal static class HashCommands
 
     public static readonly CommandSpec[] All =
     [
-        new("HSET", -4, Writes | Fast) { Syntax = Pairs, Since = "2.0.0", Keys = KeyPositions.One, Summary = "Sets one or more fields of a hash and returns the number of fields that were added.", Differences = SizeDifference, Plan = call => Set(call, (writer, request) => writer.Integer(request.Result.Number)), },
-        new("HMSET", -4, Writes | Fast) { Syntax = Pairs, Since = "2.0.0", Keys = KeyPositions.One, Summary = "Sets one or more fields of a hash like HSET, but returns OK.", Plan = call =>
-            Set(call, (writer, _) => writer.Ok()), },
-        new("HSETNX", 4, Writes | Fast) { Syntax = "key field value", Since = "2.0.0", Keys = KeyPositions.One, Summary = "Sets a field only if it does not exist. Returns 1 if the field was set, and 0 otherwise.", Plan = call =>
-                UpdateFields(call, UpdateChange.HashSetAbsent, [(call[2], call[3])], (writer, set) => writer.Flag(set.Applied)), },
-        new("HDEL", -3, Writes | Fast) { Syntax = Fields, Since = "2.0.0", Keys = KeyPositions.One, Summary = "Removes fields from a hash and returns the number of removed fields. Removing the last field deletes the key.", Plan = call => Edit(call, CreateRemoval(call.Arguments.Skip(2))), },
-        new("HINCRBY", 4, Writes | Fast) { Syntax = "key field number", Since = "2.0.0", Keys = KeyPositions.One, Summary = "Increments a field by an integer and returns the result. A missing field is treated as 0.", Plan = Increment, },
-        new("HINCRBYFLOAT", 4, Writes | Fast) { Syntax = "key field number", Since = "2.6.0", Keys = KeyPositions.One, Summary = "Increments a field by a decimal number and returns the result. A missing field is treated as 0.", Differences = "Firecloud uses exact decimal arithmetic, as in INCRBYFLOAT.", Plan = IncrementFloat, },
-        new("HGET", 3, Reads | Fast) { Syntax = "key field", Since = "2.0.0", Keys = KeyPositions.One, Summary = "Returns the value of a field, or null if the field does not exist.", Plan = Get, },
-        new("HMGET", -3, Reads | Fast) { Syntax = Fields, Since = "2.0.0", Keys = KeyPositions.One, Summary = "Returns the values of the given fields, with null for each field that does not exist.", Plan = Get, },
+        new("HSET", -4, Writes | Fast)
+        {
+            Syntax = Pairs,
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Sets one or more fields of a hash and returns the number of fields that were added.",
+            Differences = SizeDifference,
+            Plan = call => Set(call, (writer, request) => writer.Integer(request.Result.Number)),
+        },
+        new("HMSET", -4, Writes | Fast)
+        {
+            Syntax = Pairs,
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Sets one or more fields of a hash like HSET, but returns OK.",
+            Plan = call => Set(call, (writer, _) => writer.Ok()),
+        },
+        new("HSETNX", 4, Writes | Fast)
+        {
+            Syntax = "key field value",
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Sets a field only if it does not exist. Returns 1 if the field was set, and 0 otherwise.",
+            Plan = call =>
+                UpdateFields(call, UpdateChange.HashSetAbsent, [(call[2], call[3])], (writer, set) => writer.Flag(set.Applied)),
+        },
+        new("HDEL", -3, Writes | Fast)
+        {
+            Syntax = Fields,
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Removes fields from a hash and returns the number of removed fields. Removing the last field deletes the key.",
+            Plan = call => Edit(call, CreateRemoval(call.Arguments.Skip(2))),
+        },
+        new("HINCRBY", 4, Writes | Fast)
+        {
+            Syntax = "key field number",
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Increments a field by an integer and returns the result. A missing field is treated as 0.",
+            Plan = Increment,
+        },
+        new("HINCRBYFLOAT", 4, Writes | Fast)
+        {
+            Syntax = "key field number",
+            Since = "2.6.0",
+            Keys = KeyPositions.One,
+            Summary = "Increments a field by a decimal number and returns the result. A missing field is treated as 0.",
+            Differences = "Firecloud uses exact decimal arithmetic, as in INCRBYFLOAT.",
+            Plan = IncrementFloat,
+        },
+        new("HGET", 3, Reads | Fast)
+        {
+            Syntax = "key field",
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the value of a field, or null if the field does not exist.",
+            Plan = Get,
+        },
+        new("HMGET", -3, Reads | Fast)
+        {
+            Syntax = Fields,
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the values of the given fields, with null for each field that does not exist.",
+            Plan = Get,
+        },
         DefineReadAll("HGETALL", "Returns all fields of a hash and their values.", CollectionResponses.WriteMap),
         DefineReadAll("HKEYS", "Returns the names of all fields of a hash.", CollectionResponses.WriteNames),
         DefineReadAll("HVALS", "Returns the values of all fields of a hash.", (writer, fields) =>
             writer.StreamArray(fields.Count, i => writer.Bulk(fields[i].Value.AsSpan()))
         ),
-        new("HLEN", 2, Reads | Fast) { Syntax = "key", Since = "2.0.0", Keys = KeyPositions.One, Summary = "Returns the number of fields in a hash.", Plan = Count, },
-        new("HEXISTS", 3, Reads | Fast) { Syntax = "key field", Since = "2.0.0", Keys = KeyPositions.One, Summary = "Returns 1 if the field exists, and 0 otherwise.", Plan = Contains, },
-        new("HSTRLEN", 3, Reads | Fast) { Syntax = "key field", Since = "3.2.0", Keys = KeyPositions.One, Summary = "Returns the length of a field's value in bytes, or 0 if the field does not exist.", Plan = call => LookUp(call, (writer, found) => writer.Integer(found?.Value.Count ?? 0)), },
-        new("HRANDFIELD", -2, Reads) { Syntax = "key [count [WITHVALUES]]", Since = "6.2.0", Keys = KeyPositions.One, Summary = "Returns a random field, or up to `count` distinct fields. With a negative count, fields may repeat.", Differences = RandomDifference, Plan = Sample, },
+        new("HLEN", 2, Reads | Fast)
+        {
+            Syntax = "key",
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the number of fields in a hash.",
+            Plan = Count,
+        },
+        new("HEXISTS", 3, Reads | Fast)
+        {
+            Syntax = "key field",
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns 1 if the field exists, and 0 otherwise.",
+            Plan = Contains,
+        },
+        new("HSTRLEN", 3, Reads | Fast)
+        {
+            Syntax = "key field",
+            Since = "3.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the length of a field's value in bytes, or 0 if the field does not exist.",
+            Plan = call => LookUp(call, (writer, found) => writer.Integer(found?.Value.Count ?? 0)),
+        },
+        new("HRANDFIELD", -2, Reads)
+        {
+            Syntax = "key [count [WITHVALUES]]",
+            Since = "6.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns a random field, or up to `count` distinct fields. With a negative count, fields may repeat.",
+            Differences = RandomDifference,
+            Plan = Sample,
+        },
         DefineScan("HSCAN", "fields of a hash and their values", " [NOVALUES]") with
         {
             Differences = $"{OrderDifference} NOVALUES requires Redis 7.4 or later.",
@@ -49,7 +136,16 @@ internal static class HashCommands
         string name,
         string summary,
         Action<RespWriter, ArraySegment<CollectionMember>> respond
-    ) => new(name, 2, Reads | Fast) { Syntax = "key", Since = "2.0.0", Keys = KeyPositions.One, Summary = summary, Differences = OrderDifference, Plan = call => Read(call, SelectAll, respond), };
+    ) =>
+        new(name, 2, Reads | Fast)
+        {
+            Syntax = "key",
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = summary,
+            Differences = OrderDifference,
+            Plan = call => Read(call, SelectAll, respond),
+        };
 
     private static ResponseWriter Get(CommandCall call) => LookUp(call, CollectionResponses.WriteFieldValue);
 

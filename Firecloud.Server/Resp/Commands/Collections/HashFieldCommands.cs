@@ -20,9 +20,34 @@ internal static class HashFieldCommands
 
     public static readonly CommandSpec[] All =
     [
-        new("HGETDEL", -5, Writes | Fast) { Syntax = $"key {Fields}", Since = "8.0.0", Keys = KeyPositions.One, Summary = "Removes fields from a hash and returns their values, with null for each field that does not exist.", Differences = "Redis has this command only in version 8.0 and later.", Plan = GetAndRemove, },
-        new("HGETEX", -5, Writes | Fast) { Syntax = $"key [PERSIST] {Fields}", Since = "8.0.0", Keys = KeyPositions.One, Summary = "Acts like HMGET.", Differences = NoExpiry, Plan = Get, },
-        new("HSETEX", -6, Writes | Fast) { Syntax = "key [FNX | FXX] [KEEPTTL] FIELDS numfields field value [field value …]", Since = "8.0.0", Keys = KeyPositions.One, Summary = "Sets fields, optionally only if none (FNX) or all (FXX) of them exist. Returns 1 if they were set, and 0 otherwise.", Differences = NoExpiry, Plan = Set, },
+        new("HGETDEL", -5, Writes | Fast)
+        {
+            Syntax = $"key {Fields}",
+            Since = "8.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Removes fields from a hash and returns their values, with null for each field that does not exist.",
+            Differences = "Redis has this command only in version 8.0 and later.",
+            Plan = GetAndRemove,
+        },
+        new("HGETEX", -5, Writes | Fast)
+        {
+            Syntax = $"key [PERSIST] {Fields}",
+            Since = "8.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Acts like HMGET.",
+            Differences = NoExpiry,
+            Plan = Get,
+        },
+        new("HSETEX", -6, Writes | Fast)
+        {
+            Syntax = "key [FNX | FXX] [KEEPTTL] FIELDS numfields field value [field value …]",
+            Since = "8.0.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Sets fields, optionally only if none (FNX) or all (FXX) of them exist. Returns 1 if they were set, and 0 otherwise.",
+            Differences = NoExpiry,
+            Plan = Set,
+        },
         DefineExpiryQuery("HTTL", Reads),
         DefineExpiryQuery("HPTTL", Reads),
         DefineExpiryQuery("HEXPIRETIME", Reads),
@@ -31,7 +56,16 @@ internal static class HashFieldCommands
     ];
 
     private static CommandSpec DefineExpiryQuery(string name, CommandFlags flags) =>
-        new(name, -5, flags | Fast) { Syntax = $"key {Fields}", Since = "7.4.0", Keys = KeyPositions.One, Summary = "Returns -1 for each field that exists, which means that it has no expiration, and -2 for each other field.", Differences = "Fields cannot expire.", Plan = QueryExpiry, };
+        new(name, -5, flags | Fast)
+        {
+            Syntax = $"key {Fields}",
+            Since = "7.4.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Returns -1 for each field that exists, which means that it has no expiration, and -2 for each other field.",
+            Differences = "Fields cannot expire.",
+            Plan = QueryExpiry,
+        };
 
     // Validates a command whose key is followed only by its fields.
     private static string? ValidateFields(CommandCall call) =>

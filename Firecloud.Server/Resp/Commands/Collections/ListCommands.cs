@@ -21,18 +21,77 @@ internal static class ListCommands
         DefinePush("RPUSH", "Appends elements to a list and returns the new length.", atEnd: true, creates: true),
         DefinePush("LPUSHX", "Acts like LPUSH if the list exists, and returns 0 otherwise.", atEnd: false, creates: false),
         DefinePush("RPUSHX", "Acts like RPUSH if the list exists, and returns 0 otherwise.", atEnd: true, creates: false),
-        new("LLEN", 2, Reads | Fast) { Syntax = "key", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Returns the length of a list.", Plan = Count, },
-        new("LINDEX", 3, Reads) { Syntax = "key index", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Returns the element at a zero-based position, or null if there is none. A negative position counts from the end.", Plan = call => WithRange(call, 2, 2, range => Read(call, list => list.Select(range), CollectionResponses.WriteFirst)), },
-        new("LRANGE", 4, Reads) { Syntax = "key start stop", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Returns the elements in an inclusive range of positions. A negative position counts from the end.", Plan = call => WithRange(call, 2, 3, range => Read(call, list => list.Select(range), CollectionResponses.WriteNames)), },
-        new("LSET", 4, Writes) { Syntax = "key index element", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Replaces the element at a position.", Plan = call =>
-            WithRange(call, 2, 2, range => Set(call, range)), },
-        new("LTRIM", 4, Writes) { Syntax = "key start stop", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Removes the elements outside an inclusive range of positions. Removing the last element deletes the key.", Plan = call => WithRange(call, 2, 3, range => Trim(call, range)), },
-        new("LINSERT", 5, Writes) { Syntax = "key BEFORE | AFTER pivot element", Since = "2.2.0", Keys = KeyPositions.One, Summary = "Inserts an element next to the first occurrence of `pivot`. Returns the new length, 0 if the key does not exist, "
-                + "or -1 if the list does not contain `pivot`.", Plan = Insert, },
-        new("LREM", 4, Writes) { Syntax = "key count element", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Removes the first `count` occurrences of an element and returns their number. A negative count searches from the "
-                + "end, and 0 removes all occurrences.", Plan = RemoveOccurrences, },
-        new("LPOS", -3, Reads) { Syntax = "key element [RANK rank] [COUNT count] [MAXLEN length]", Since = "6.0.6", Keys = KeyPositions.One, Summary = "Returns the position of an element, or null. RANK selects a later occurrence, and searches from the end if it is "
-                + "negative. COUNT returns an array of positions, and MAXLEN limits the search. For both, 0 means no limit.", Plan = FindPositions, },
+        new("LLEN", 2, Reads | Fast)
+        {
+            Syntax = "key",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the length of a list.",
+            Plan = Count,
+        },
+        new("LINDEX", 3, Reads)
+        {
+            Syntax = "key index",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Returns the element at a zero-based position, or null if there is none. A negative position counts from the end.",
+            Plan = call => WithRange(call, 2, 2, range => Read(call, list => list.Select(range), CollectionResponses.WriteFirst)),
+        },
+        new("LRANGE", 4, Reads)
+        {
+            Syntax = "key start stop",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the elements in an inclusive range of positions. A negative position counts from the end.",
+            Plan = call => WithRange(call, 2, 3, range => Read(call, list => list.Select(range), CollectionResponses.WriteNames)),
+        },
+        new("LSET", 4, Writes)
+        {
+            Syntax = "key index element",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Replaces the element at a position.",
+            Plan = call => WithRange(call, 2, 2, range => Set(call, range)),
+        },
+        new("LTRIM", 4, Writes)
+        {
+            Syntax = "key start stop",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Removes the elements outside an inclusive range of positions. Removing the last element deletes the key.",
+            Plan = call => WithRange(call, 2, 3, range => Trim(call, range)),
+        },
+        new("LINSERT", 5, Writes)
+        {
+            Syntax = "key BEFORE | AFTER pivot element",
+            Since = "2.2.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Inserts an element next to the first occurrence of `pivot`. Returns the new length, 0 if the key does not exist, "
+                + "or -1 if the list does not contain `pivot`.",
+            Plan = Insert,
+        },
+        new("LREM", 4, Writes)
+        {
+            Syntax = "key count element",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Removes the first `count` occurrences of an element and returns their number. A negative count searches from the "
+                + "end, and 0 removes all occurrences.",
+            Plan = RemoveOccurrences,
+        },
+        new("LPOS", -3, Reads)
+        {
+            Syntax = "key element [RANK rank] [COUNT count] [MAXLEN length]",
+            Since = "6.0.6",
+            Keys = KeyPositions.One,
+            Summary =
+                "Returns the position of an element, or null. RANK selects a later occurrence, and searches from the end if it is "
+                + "negative. COUNT returns an array of positions, and MAXLEN limits the search. For both, 0 means no limit.",
+            Plan = FindPositions,
+        },
         DefineMove(
             "LMOVE",
             5,
@@ -89,7 +148,14 @@ internal static class ListCommands
     }
 
     private static CommandSpec DefinePush(string name, string summary, bool atEnd, bool creates) =>
-        new(name, -3, Writes | Fast) { Syntax = "key element [element …]", Since = creates ? "1.0.0" : "2.2.0", Keys = KeyPositions.One, Summary = summary, Differences = creates ? SizeDifference : null, Plan = call =>
+        new(name, -3, Writes | Fast)
+        {
+            Syntax = "key element [element …]",
+            Since = creates ? "1.0.0" : "2.2.0",
+            Keys = KeyPositions.One,
+            Summary = summary,
+            Differences = creates ? SizeDifference : null,
+            Plan = call =>
                 EditList(
                     call,
                     list =>
@@ -97,7 +163,8 @@ internal static class ListCommands
                         : atEnd ? list.Insert(list.Count, call.Arguments.Skip(2))
                         : list.Insert(0, call.Arguments.Skip(2).Reverse()),
                     (writer, push) => writer.Integer(push.Result.Number)
-                ), };
+                ),
+        };
 
     private static CommandSpec DefineMove(
         string name,
@@ -107,7 +174,15 @@ internal static class ListCommands
         string summary,
         Func<CommandCall, ResponseWriter> plan
     ) =>
-        new(name, arity, Writes) { Syntax = syntax, Since = since, Keys = new KeyPositions(1, 2, 1), Summary = summary, Plan = plan, Atomicity = CommandSpec.AtomicOverAllKeys, };
+        new(name, arity, Writes)
+        {
+            Syntax = syntax,
+            Since = since,
+            Keys = new KeyPositions(1, 2, 1),
+            Summary = summary,
+            Plan = plan,
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+        };
 
     // Modifies a list. The operation's result contains the new length of the list.
     private static ResponseWriter EditList(

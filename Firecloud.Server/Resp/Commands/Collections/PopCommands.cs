@@ -94,10 +94,26 @@ internal static class PopCommands
     }
 
     private static CommandSpec DefinePop(string name, string since, CollectionOrder order, string result) =>
-        new(name, -2, Writes | Fast) { Syntax = "key [count]", Since = since, Keys = KeyPositions.One, Summary = $"Removes and returns {result}.", Plan = call => Pop(call, order), };
+        new(name, -2, Writes | Fast)
+        {
+            Syntax = "key [count]",
+            Since = since,
+            Keys = KeyPositions.One,
+            Summary = $"Removes and returns {result}.",
+            Plan = call => Pop(call, order),
+        };
 
     private static CommandSpec DefinePopFirst(string name, string ends, string commands) =>
-        new(name, -4, Writes) { Syntax = $"numkeys key [key …] {ends} [COUNT count]", Since = "7.0.0", Keys = new KeyPositions { CountAt = 1 }, Summary = $"Acts like {commands} on the first key that exists. Returns that key and the elements, or null if no key exists.", Plan = PopFirst, Atomicity = CommandSpec.AtomicOverAllKeys, };
+        new(name, -4, Writes)
+        {
+            Syntax = $"numkeys key [key …] {ends} [COUNT count]",
+            Since = "7.0.0",
+            Keys = new KeyPositions { CountAt = 1 },
+            Summary =
+                $"Acts like {commands} on the first key that exists. Returns that key and the elements, or null if no key exists.",
+            Plan = PopFirst,
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+        };
 
     private static ResponseWriter Pop(CommandCall call, CollectionOrder order)
     {

@@ -11,14 +11,75 @@ internal static class SetCommands
 {
     public static readonly CommandSpec[] All =
     [
-        new("SADD", -3, Writes | Fast) { Syntax = "key member [member …]", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Adds members to a set and returns the number of members that were added.", Differences = SizeDifference, Plan = call => Edit(call, CollectionEdit.Add(call.Arguments.Skip(2))), },
-        new("SREM", -3, Writes | Fast) { Syntax = "key member [member …]", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Removes members from a set and returns the number of removed members. Removing the last member deletes the key.", Plan = Remove, },
-        new("SCARD", 2, Reads | Fast) { Syntax = "key", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Returns the number of members of a set.", Plan = Count, },
-        new("SMEMBERS", 2, Reads) { Syntax = "key", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Returns all members of a set.", Differences = OrderDifference, Plan = call => Read(call, SelectAll, CollectionResponses.WriteSet), },
-        new("SISMEMBER", 3, Reads | Fast) { Syntax = "key member", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Returns 1 if the set contains the member, and 0 otherwise.", Plan = Contains, },
-        new("SMISMEMBER", -3, Reads | Fast) { Syntax = "key member [member …]", Since = "6.2.0", Keys = KeyPositions.One, Summary = "Returns 1 for each member that the set contains, and 0 for each other member.", Plan = Contains, },
-        new("SRANDMEMBER", -2, Reads) { Syntax = "key [count]", Since = "1.0.0", Keys = KeyPositions.One, Summary = "Returns a random member, or up to `count` distinct members. With a negative count, members may repeat.", Differences = RandomDifference, Plan = Sample, },
-        new("SMOVE", 4, Writes | Fast) { Syntax = "source destination member", Since = "1.0.0", Keys = new KeyPositions(1, 2, 1), Summary = "Moves a member to another set. Returns 1 if the source contained the member, and 0 otherwise.", Plan = Move, Atomicity = CommandSpec.AtomicOverAllKeys, },
+        new("SADD", -3, Writes | Fast)
+        {
+            Syntax = "key member [member …]",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Adds members to a set and returns the number of members that were added.",
+            Differences = SizeDifference,
+            Plan = call => Edit(call, CollectionEdit.Add(call.Arguments.Skip(2))),
+        },
+        new("SREM", -3, Writes | Fast)
+        {
+            Syntax = "key member [member …]",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Removes members from a set and returns the number of removed members. Removing the last member deletes the key.",
+            Plan = Remove,
+        },
+        new("SCARD", 2, Reads | Fast)
+        {
+            Syntax = "key",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the number of members of a set.",
+            Plan = Count,
+        },
+        new("SMEMBERS", 2, Reads)
+        {
+            Syntax = "key",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns all members of a set.",
+            Differences = OrderDifference,
+            Plan = call => Read(call, SelectAll, CollectionResponses.WriteSet),
+        },
+        new("SISMEMBER", 3, Reads | Fast)
+        {
+            Syntax = "key member",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns 1 if the set contains the member, and 0 otherwise.",
+            Plan = Contains,
+        },
+        new("SMISMEMBER", -3, Reads | Fast)
+        {
+            Syntax = "key member [member …]",
+            Since = "6.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns 1 for each member that the set contains, and 0 for each other member.",
+            Plan = Contains,
+        },
+        new("SRANDMEMBER", -2, Reads)
+        {
+            Syntax = "key [count]",
+            Since = "1.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns a random member, or up to `count` distinct members. With a negative count, members may repeat.",
+            Differences = RandomDifference,
+            Plan = Sample,
+        },
+        new("SMOVE", 4, Writes | Fast)
+        {
+            Syntax = "source destination member",
+            Since = "1.0.0",
+            Keys = new KeyPositions(1, 2, 1),
+            Summary = "Moves a member to another set. Returns 1 if the source contained the member, and 0 otherwise.",
+            Plan = Move,
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+        },
         DefineScan("SSCAN", "members of a set"),
     ];
 

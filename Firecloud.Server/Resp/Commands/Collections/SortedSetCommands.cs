@@ -25,21 +25,82 @@ internal static class SortedSetCommands
 
     public static readonly CommandSpec[] All =
     [
-        new("ZADD", -4, Writes | Fast) { Syntax = "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member …]", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Adds members to a sorted set or updates their scores, and returns the number of added members. NX only adds, and XX only updates. "
-                + "GT and LT only raise or lower existing scores. CH also counts updated members. INCR acts like ZINCRBY, and returns null if a condition fails.", Differences = $"Hexadecimal scores are not accepted. {SizeDifference}", Plan = call => Add(call, ScoreOptions.None), },
-        new("ZINCRBY", 4, Writes | Fast) { Syntax = "key increment member", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Adds a number to the score of a member and returns the result. A missing member has the score 0.", Plan = call => Add(call, ScoreOptions.Increment), },
-        new("ZREM", -3, Writes | Fast) { Syntax = "key member [member …]", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Removes members from a sorted set and returns the number of removed members. Removing the last member deletes the key.", Plan = Remove, },
-        new("ZCARD", 2, Reads | Fast) { Syntax = "key", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Returns the number of members of a sorted set.", Plan = Count, },
-        new("ZSCORE", 3, Reads | Fast) { Syntax = "key member", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Returns the score of a member, or null if the member does not exist.", Plan = GetScores, },
-        new("ZMSCORE", -3, Reads | Fast) { Syntax = "key member [member …]", Since = "6.2.0", Keys = KeyPositions.One, Summary = "Returns the scores of the given members, with null for each member that does not exist.", Plan = GetScores, },
+        new("ZADD", -4, Writes | Fast)
+        {
+            Syntax = "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member …]",
+            Since = "1.2.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Adds members to a sorted set or updates their scores, and returns the number of added members. NX only adds, and XX only updates. "
+                + "GT and LT only raise or lower existing scores. CH also counts updated members. INCR acts like ZINCRBY, and returns null if a condition fails.",
+            Differences = $"Hexadecimal scores are not accepted. {SizeDifference}",
+            Plan = call => Add(call, ScoreOptions.None),
+        },
+        new("ZINCRBY", 4, Writes | Fast)
+        {
+            Syntax = "key increment member",
+            Since = "1.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Adds a number to the score of a member and returns the result. A missing member has the score 0.",
+            Plan = call => Add(call, ScoreOptions.Increment),
+        },
+        new("ZREM", -3, Writes | Fast)
+        {
+            Syntax = "key member [member …]",
+            Since = "1.2.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Removes members from a sorted set and returns the number of removed members. Removing the last member deletes the key.",
+            Plan = Remove,
+        },
+        new("ZCARD", 2, Reads | Fast)
+        {
+            Syntax = "key",
+            Since = "1.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the number of members of a sorted set.",
+            Plan = Count,
+        },
+        new("ZSCORE", 3, Reads | Fast)
+        {
+            Syntax = "key member",
+            Since = "1.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the score of a member, or null if the member does not exist.",
+            Plan = GetScores,
+        },
+        new("ZMSCORE", -3, Reads | Fast)
+        {
+            Syntax = "key member [member …]",
+            Since = "6.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the scores of the given members, with null for each member that does not exist.",
+            Plan = GetScores,
+        },
         DefineRank("ZRANK", "ascending", isReversed: false),
         DefineRank("ZREVRANK", "descending", isReversed: true),
-        new("ZRANDMEMBER", -2, Reads) { Syntax = "key [count [WITHSCORES]]", Since = "6.2.0", Keys = KeyPositions.One, Summary = "Returns a random member, or up to `count` distinct members. With a negative count, members may repeat.", Differences = RandomDifference, Plan = Sample, },
+        new("ZRANDMEMBER", -2, Reads)
+        {
+            Syntax = "key [count [WITHSCORES]]",
+            Since = "6.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns a random member, or up to `count` distinct members. With a negative count, members may repeat.",
+            Differences = RandomDifference,
+            Plan = Sample,
+        },
         DefineScan("ZSCAN", "members of a sorted set and their scores"),
     ];
 
     private static CommandSpec DefineRank(string name, string order, bool isReversed) =>
-        new(name, -3, Reads | Fast) { Syntax = "key member [WITHSCORE]", Since = "2.0.0", Keys = KeyPositions.One, Summary = $"Returns the zero-based position of a member in {order} order, or null if the member does not exist.", Differences = "Redis has WITHSCORE only in version 7.2 and later.", Plan = call => Rank(call, isReversed), };
+        new(name, -3, Reads | Fast)
+        {
+            Syntax = "key member [WITHSCORE]",
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = $"Returns the zero-based position of a member in {order} order, or null if the member does not exist.",
+            Differences = "Redis has WITHSCORE only in version 7.2 and later.",
+            Plan = call => Rank(call, isReversed),
+        };
 
     private static ResponseWriter Add(CommandCall call, ScoreOptions options)
     {

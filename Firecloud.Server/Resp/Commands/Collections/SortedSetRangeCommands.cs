@@ -14,25 +14,105 @@ internal static class SortedSetRangeCommands
 
     public static readonly CommandSpec[] All =
     [
-        new("ZRANGE", -4, Reads) { Syntax = $"key start stop [BYSCORE | BYLEX] [REV] {Limit} [WITHSCORES]", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Returns the members in a range of positions, scores (BYSCORE) or names (BYLEX). A negative position counts from the end. "
-                + "A bound that starts with `(` is exclusive. An inclusive name starts with `[`, and `-` and `+` are the lowest and the highest name.", Plan = call => Range(call, null, null), },
-        new("ZRANGESTORE", -5, Writes) { Syntax = $"destination source start stop [BYSCORE | BYLEX] [REV] {Limit}", Since = "6.2.0", Keys = new KeyPositions(1, 2, 1), Summary = "Stores the result of ZRANGE in a key and returns the number of members.", Plan = call => Range(call, null, null, stores: true), Atomicity = CommandSpec.AtomicOverAllKeys, },
-        new("ZREVRANGE", -4, Reads) { Syntax = "key start stop [WITHSCORES]", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Acts like ZRANGE with REV.", Plan = call =>
-            Range(call, By.Rank, true), },
-        new("ZRANGEBYSCORE", -4, Reads) { Syntax = $"key min max [WITHSCORES] {Limit}", Since = "1.0.5", Keys = KeyPositions.One, Summary = "Acts like ZRANGE with BYSCORE.", Plan = call =>
-            Range(call, By.Score, false), },
-        new("ZREVRANGEBYSCORE", -4, Reads) { Syntax = $"key max min [WITHSCORES] {Limit}", Since = "2.2.0", Keys = KeyPositions.One, Summary = "Acts like ZRANGE with BYSCORE and REV.", Plan = call => Range(call, By.Score, true), },
-        new("ZRANGEBYLEX", -4, Reads) { Syntax = $"key min max {Limit}", Since = "2.8.9", Keys = KeyPositions.One, Summary = "Acts like ZRANGE with BYLEX.", Plan = call =>
-            Range(call, By.Name, false), },
-        new("ZREVRANGEBYLEX", -4, Reads) { Syntax = $"key max min {Limit}", Since = "2.8.9", Keys = KeyPositions.One, Summary = "Acts like ZRANGE with BYLEX and REV.", Plan = call =>
-            Range(call, By.Name, true), },
-        new("ZCOUNT", 4, Reads | Fast) { Syntax = "key min max", Since = "2.0.0", Keys = KeyPositions.One, Summary = "Returns the number of members in a range of scores.", Plan = call =>
-            CountRange(call, By.Score), },
-        new("ZLEXCOUNT", 4, Reads | Fast) { Syntax = "key min max", Since = "2.8.9", Keys = KeyPositions.One, Summary = "Returns the number of members in a range of names.", Plan = call =>
-            CountRange(call, By.Name), },
-        new("ZREMRANGEBYRANK", 4, Writes) { Syntax = "key start stop", Since = "2.0.0", Keys = KeyPositions.One, Summary = "Removes the members in a range of positions and returns their number.", Plan = call => RemoveRange(call, By.Rank), },
-        new("ZREMRANGEBYSCORE", 4, Writes) { Syntax = "key min max", Since = "1.2.0", Keys = KeyPositions.One, Summary = "Removes the members in a range of scores and returns their number.", Plan = call => RemoveRange(call, By.Score), },
-        new("ZREMRANGEBYLEX", 4, Writes) { Syntax = "key min max", Since = "2.8.9", Keys = KeyPositions.One, Summary = "Removes the members in a range of names and returns their number.", Plan = call => RemoveRange(call, By.Name), },
+        new("ZRANGE", -4, Reads)
+        {
+            Syntax = $"key start stop [BYSCORE | BYLEX] [REV] {Limit} [WITHSCORES]",
+            Since = "1.2.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Returns the members in a range of positions, scores (BYSCORE) or names (BYLEX). A negative position counts from the end. "
+                + "A bound that starts with `(` is exclusive. An inclusive name starts with `[`, and `-` and `+` are the lowest and the highest name.",
+            Plan = call => Range(call, null, null),
+        },
+        new("ZRANGESTORE", -5, Writes)
+        {
+            Syntax = $"destination source start stop [BYSCORE | BYLEX] [REV] {Limit}",
+            Since = "6.2.0",
+            Keys = new KeyPositions(1, 2, 1),
+            Summary = "Stores the result of ZRANGE in a key and returns the number of members.",
+            Plan = call => Range(call, null, null, stores: true),
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+        },
+        new("ZREVRANGE", -4, Reads)
+        {
+            Syntax = "key start stop [WITHSCORES]",
+            Since = "1.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Acts like ZRANGE with REV.",
+            Plan = call => Range(call, By.Rank, true),
+        },
+        new("ZRANGEBYSCORE", -4, Reads)
+        {
+            Syntax = $"key min max [WITHSCORES] {Limit}",
+            Since = "1.0.5",
+            Keys = KeyPositions.One,
+            Summary = "Acts like ZRANGE with BYSCORE.",
+            Plan = call => Range(call, By.Score, false),
+        },
+        new("ZREVRANGEBYSCORE", -4, Reads)
+        {
+            Syntax = $"key max min [WITHSCORES] {Limit}",
+            Since = "2.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Acts like ZRANGE with BYSCORE and REV.",
+            Plan = call => Range(call, By.Score, true),
+        },
+        new("ZRANGEBYLEX", -4, Reads)
+        {
+            Syntax = $"key min max {Limit}",
+            Since = "2.8.9",
+            Keys = KeyPositions.One,
+            Summary = "Acts like ZRANGE with BYLEX.",
+            Plan = call => Range(call, By.Name, false),
+        },
+        new("ZREVRANGEBYLEX", -4, Reads)
+        {
+            Syntax = $"key max min {Limit}",
+            Since = "2.8.9",
+            Keys = KeyPositions.One,
+            Summary = "Acts like ZRANGE with BYLEX and REV.",
+            Plan = call => Range(call, By.Name, true),
+        },
+        new("ZCOUNT", 4, Reads | Fast)
+        {
+            Syntax = "key min max",
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the number of members in a range of scores.",
+            Plan = call => CountRange(call, By.Score),
+        },
+        new("ZLEXCOUNT", 4, Reads | Fast)
+        {
+            Syntax = "key min max",
+            Since = "2.8.9",
+            Keys = KeyPositions.One,
+            Summary = "Returns the number of members in a range of names.",
+            Plan = call => CountRange(call, By.Name),
+        },
+        new("ZREMRANGEBYRANK", 4, Writes)
+        {
+            Syntax = "key start stop",
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Removes the members in a range of positions and returns their number.",
+            Plan = call => RemoveRange(call, By.Rank),
+        },
+        new("ZREMRANGEBYSCORE", 4, Writes)
+        {
+            Syntax = "key min max",
+            Since = "1.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Removes the members in a range of scores and returns their number.",
+            Plan = call => RemoveRange(call, By.Score),
+        },
+        new("ZREMRANGEBYLEX", 4, Writes)
+        {
+            Syntax = "key min max",
+            Since = "2.8.9",
+            Keys = KeyPositions.One,
+            Summary = "Removes the members in a range of names and returns their number.",
+            Plan = call => RemoveRange(call, By.Name),
+        },
     ];
 
     private enum By

@@ -13,10 +13,41 @@ internal static class PendingEntryCommands
 
     public static readonly CommandSpec[] All =
     [
-        new("XACK", -4, Writes | Fast) { Syntax = "key group id [id …]", Since = "5.0.0", Keys = KeyPositions.One, Summary = "Acknowledges pending entries and returns their number.", Plan = Acknowledge, },
-        new("XPENDING", -3, Reads) { Syntax = "key group [[IDLE ms] start end count [consumer]]", Since = "5.0.0", Keys = KeyPositions.One, Summary = "Summarizes or lists the pending entries of a group.", Plan = GetPending, },
-        new("XCLAIM", -6, Writes | Fast) { Syntax = "key group consumer min-idle-ms id [id …] [IDLE ms] [TIME unix-ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]", Since = "5.0.0", Keys = KeyPositions.One, Summary = "Transfers pending entries to a consumer and returns them.", Plan = Claim, },
-        new("XAUTOCLAIM", -6, Writes | Fast) { Syntax = "key group consumer min-idle-ms start [COUNT count] [JUSTID]", Since = "6.2.0", Keys = KeyPositions.One, Summary = "Acts like XCLAIM on the next pending entries. Returns a cursor, the entries and the IDs of deleted entries.", Differences = "One call claims at most 10,000 entries.", Plan = ClaimNext, },
+        new("XACK", -4, Writes | Fast)
+        {
+            Syntax = "key group id [id …]",
+            Since = "5.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Acknowledges pending entries and returns their number.",
+            Plan = Acknowledge,
+        },
+        new("XPENDING", -3, Reads)
+        {
+            Syntax = "key group [[IDLE ms] start end count [consumer]]",
+            Since = "5.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Summarizes or lists the pending entries of a group.",
+            Plan = GetPending,
+        },
+        new("XCLAIM", -6, Writes | Fast)
+        {
+            Syntax =
+                "key group consumer min-idle-ms id [id …] [IDLE ms] [TIME unix-ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
+            Since = "5.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Transfers pending entries to a consumer and returns them.",
+            Plan = Claim,
+        },
+        new("XAUTOCLAIM", -6, Writes | Fast)
+        {
+            Syntax = "key group consumer min-idle-ms start [COUNT count] [JUSTID]",
+            Since = "6.2.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Acts like XCLAIM on the next pending entries. Returns a cursor, the entries and the IDs of deleted entries.",
+            Differences = "One call claims at most 10,000 entries.",
+            Plan = ClaimNext,
+        },
     ];
 
     private static ResponseWriter Acknowledge(CommandCall call)

@@ -11,15 +11,57 @@ internal static class StreamCommands
 {
     public static readonly CommandSpec[] All =
     [
-        new("XADD", -5, Writes | Fast) { Syntax = $"key [NOMKSTREAM] [{StreamTrim.Syntax}] * | id field value [field value …]", Since = "5.0.0", Keys = KeyPositions.One, Summary = "Appends an entry, trims like XTRIM and returns the ID. `*` is the cluster time, or the next ID if that is higher.", Differences = SizeDifference, Plan = Add, },
-        new("XTRIM", -4, Writes) { Syntax = $"key {StreamTrim.Syntax}", Since = "5.0.0", Keys = KeyPositions.One, Summary = "Removes the oldest entries and returns their number. XDELEX describes KEEPREF, DELREF and ACKED.", Differences = StreamTrim.Difference, Plan = Trim, },
-        new("XLEN", 2, Reads | Fast) { Syntax = "key", Since = "5.0.0", Keys = KeyPositions.One, Summary = "Returns the number of entries.", Plan = call =>
-            new StreamArguments(call, 2).Run(stream => stream.Length), },
-        new("XRANGE", -4, Reads) { Syntax = "key start end [COUNT count]", Since = "5.0.0", Keys = KeyPositions.One, Summary = "Returns the entries in a range of IDs.", Plan = call =>
-            GetRange(call, isDescending: false), },
-        new("XREVRANGE", -4, Reads) { Syntax = "key end start [COUNT count]", Since = "5.0.0", Keys = KeyPositions.One, Summary = "Acts like XRANGE in descending order.", Plan = call =>
-            GetRange(call, isDescending: true), },
-        new("XSETID", -3, Writes | Fast) { Syntax = "key id [ENTRIESADDED count] [MAXDELETEDID id]", Since = "5.0.0", Keys = KeyPositions.One, Summary = "Sets the last ID of a stream.", Plan = SetId, },
+        new("XADD", -5, Writes | Fast)
+        {
+            Syntax = $"key [NOMKSTREAM] [{StreamTrim.Syntax}] * | id field value [field value …]",
+            Since = "5.0.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Appends an entry, trims like XTRIM and returns the ID. `*` is the cluster time, or the next ID if that is higher.",
+            Differences = SizeDifference,
+            Plan = Add,
+        },
+        new("XTRIM", -4, Writes)
+        {
+            Syntax = $"key {StreamTrim.Syntax}",
+            Since = "5.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Removes the oldest entries and returns their number. XDELEX describes KEEPREF, DELREF and ACKED.",
+            Differences = StreamTrim.Difference,
+            Plan = Trim,
+        },
+        new("XLEN", 2, Reads | Fast)
+        {
+            Syntax = "key",
+            Since = "5.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the number of entries.",
+            Plan = call => new StreamArguments(call, 2).Run(stream => stream.Length),
+        },
+        new("XRANGE", -4, Reads)
+        {
+            Syntax = "key start end [COUNT count]",
+            Since = "5.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the entries in a range of IDs.",
+            Plan = call => GetRange(call, isDescending: false),
+        },
+        new("XREVRANGE", -4, Reads)
+        {
+            Syntax = "key end start [COUNT count]",
+            Since = "5.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Acts like XRANGE in descending order.",
+            Plan = call => GetRange(call, isDescending: true),
+        },
+        new("XSETID", -3, Writes | Fast)
+        {
+            Syntax = "key id [ENTRIESADDED count] [MAXDELETEDID id]",
+            Since = "5.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Sets the last ID of a stream.",
+            Plan = SetId,
+        },
     ];
 
     private static ResponseWriter Add(CommandCall call)

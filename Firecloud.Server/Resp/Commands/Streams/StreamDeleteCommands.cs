@@ -13,11 +13,36 @@ internal static class StreamDeleteCommands
 
     public static readonly CommandSpec[] All =
     [
-        new("XDEL", -3, Writes | Fast) { Syntax = "key id [id …]", Since = "5.0.0", Keys = KeyPositions.One, Summary = "Removes entries and returns their number.", Plan = Delete, },
-        new("XDELEX", -5, Writes | Fast) { Syntax = $"key {Options}", Since = "8.2.0", Keys = KeyPositions.One, Summary = "Removes entries. They remain pending in their groups (KEEPREF, the default), or are acknowledged in all groups "
+        new("XDEL", -3, Writes | Fast)
+        {
+            Syntax = "key id [id …]",
+            Since = "5.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Removes entries and returns their number.",
+            Plan = Delete,
+        },
+        new("XDELEX", -5, Writes | Fast)
+        {
+            Syntax = $"key {Options}",
+            Since = "8.2.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Removes entries. They remain pending in their groups (KEEPREF, the default), or are acknowledged in all groups "
                 + "(DELREF). ACKED removes only the entries that every group has received and acknowledged. "
-                + "Returns 1 for each removed entry, 2 for each that a group still needs, and -1 for each that does not exist.", Differences = Difference, Plan = DeleteWithPolicy, },
-        new("XACKDEL", -6, Writes | Fast) { Syntax = $"key group {Options}", Since = "8.2.0", Keys = KeyPositions.One, Summary = "Acknowledges pending entries and removes them like XDELEX. Returns -1 for each entry that is not pending in the group.", Differences = Difference, Plan = AcknowledgeAndDelete, },
+                + "Returns 1 for each removed entry, 2 for each that a group still needs, and -1 for each that does not exist.",
+            Differences = Difference,
+            Plan = DeleteWithPolicy,
+        },
+        new("XACKDEL", -6, Writes | Fast)
+        {
+            Syntax = $"key group {Options}",
+            Since = "8.2.0",
+            Keys = KeyPositions.One,
+            Summary =
+                "Acknowledges pending entries and removes them like XDELEX. Returns -1 for each entry that is not pending in the group.",
+            Differences = Difference,
+            Plan = AcknowledgeAndDelete,
+        },
     ];
 
     private static ResponseWriter Delete(CommandCall call)

@@ -11,8 +11,18 @@ internal static class StreamGroupCommand
 {
     public static readonly CommandSpec[] All =
     [
-        new("XGROUP", -2, Writes) { Syntax = "CREATE key group id [MKSTREAM] [ENTRIESREAD count] | SETID key group id [ENTRIESREAD count] | DESTROY key group "
-                + "| CREATECONSUMER key group consumer | DELCONSUMER key group consumer", Since = "5.0.0", Keys = new KeyPositions(2, 2, 1), Summary = "Manages consumer groups. A group receives the entries after `id`, where `$` is the last ID.", Differences = "The name of a group or a consumer has at most 512 bytes.", Plan = Plan, Subcommands = ["CREATE", "CREATECONSUMER", "DELCONSUMER", "DESTROY", "SETID"], },
+        new("XGROUP", -2, Writes)
+        {
+            Syntax =
+                "CREATE key group id [MKSTREAM] [ENTRIESREAD count] | SETID key group id [ENTRIESREAD count] | DESTROY key group "
+                + "| CREATECONSUMER key group consumer | DELCONSUMER key group consumer",
+            Since = "5.0.0",
+            Keys = new KeyPositions(2, 2, 1),
+            Summary = "Manages consumer groups. A group receives the entries after `id`, where `$` is the last ID.",
+            Differences = "The name of a group or a consumer has at most 512 bytes.",
+            Plan = Plan,
+            Subcommands = ["CREATE", "CREATECONSUMER", "DELCONSUMER", "DESTROY", "SETID"],
+        },
     ];
 
     private static ResponseWriter Plan(CommandCall call)

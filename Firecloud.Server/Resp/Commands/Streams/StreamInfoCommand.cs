@@ -13,8 +13,18 @@ internal static class StreamInfoCommand
 
     public static readonly CommandSpec[] All =
     [
-        new("XINFO", -2, Reads) { Syntax = "STREAM key [FULL [COUNT count]] | GROUPS key | CONSUMERS key group", Since = "5.0.0", Keys = new KeyPositions(2, 2, 1), Summary = "Describes a stream, its groups or the consumers of a group.", Differences = "The fields are those of Redis 7.0, but `entries-read` and `lag` are computed as in Redis 8. "
-                + $"A read or claim without a result resets a consumer's `idle` time once that has reached {ConsumerIdleTime.ResolutionMs} ms. `radix-tree-*` counts pages.", Plan = Plan, Subcommands = ["CONSUMERS", "GROUPS", "STREAM"], },
+        new("XINFO", -2, Reads)
+        {
+            Syntax = "STREAM key [FULL [COUNT count]] | GROUPS key | CONSUMERS key group",
+            Since = "5.0.0",
+            Keys = new KeyPositions(2, 2, 1),
+            Summary = "Describes a stream, its groups or the consumers of a group.",
+            Differences =
+                "The fields are those of Redis 7.0, but `entries-read` and `lag` are computed as in Redis 8. "
+                + $"A read or claim without a result resets a consumer's `idle` time once that has reached {ConsumerIdleTime.ResolutionMs} ms. `radix-tree-*` counts pages.",
+            Plan = Plan,
+            Subcommands = ["CONSUMERS", "GROUPS", "STREAM"],
+        },
     ];
 
     private static ResponseWriter Plan(CommandCall call)
