@@ -24,23 +24,14 @@ Suite[] suites =
     NetworksBench.Suite,
     BulkBench.Suite,
     AbuseBench.Suite,
-    OverloadBench.Suite,
-    LatencyBench.Suite,
     TransactionsBench.Suite,
-    GrowthBench.Suite,
     RangesBench.Suite,
-    ScriptsBench.Suite,
     CollectionsBench.Suite,
     StreamsBench.Suite,
     CellsBench.Suite,
     CommitsBench.Suite,
     WatchBench.Suite,
     LocksBench.Suite,
-    OverheadBench.Telemetry,
-    OverheadBench.Idle,
-    LossBench.Suite,
-    TransportBench.Suite,
-    StoreBench.Suite,
 ];
 var root = new RootCommand("Benchmarks Firecloud and compares it with other stores.");
 foreach (var suite in suites)
