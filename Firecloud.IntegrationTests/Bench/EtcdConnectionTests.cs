@@ -36,20 +36,6 @@ public sealed class EtcdConnectionTests
     [Fact]
     public async Task Put_is_not_retried_when_etcd_is_unavailable() => Assert.False((await RunAsync(Kind.Put, null)).Done);
 
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public async Task CompareAndSet_compares_the_value_and_reports_the_result(bool succeeded)
-    {
-        var (request, done) = await RunAsync(Kind.CompareAndSet, new TxnResponse { Succeeded = succeeded });
-        var txn = Assert.IsType<TxnRequest>(request);
-        var compare = Assert.Single(txn.Compare);
-        Assert.Equal((Compare.Types.CompareTarget.Value, Compare.Types.CompareResult.Equal), (compare.Target, compare.Result));
-        Assert.Equal((Key, Value), (compare.Key, compare.Value));
-        Assert.Equal(new PutRequest { Key = Key, Value = Value }, Assert.Single(txn.Success).RequestPut);
-        Assert.Equal(succeeded, done);
-    }
-
     // Runs one call and asserts that the call sent exactly one request. If the response is null, the fake etcd server fails the
     // request with the gRPC status Unavailable.
     private static async Task<(object Request, bool Done)> RunAsync(Kind kind, object? response)

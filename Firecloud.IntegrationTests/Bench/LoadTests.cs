@@ -9,54 +9,15 @@ namespace Firecloud.IntegrationTests.Bench;
 /// </summary>
 public sealed class LoadTests
 {
-    [Theory]
-    [InlineData(0.5)]
-    [InlineData(0.99)]
-    public void KeyChooser_key_popularity_follows_a_Zipf_distribution(double skew)
-    {
-        const int keys = 1000,
-            draws = 400_000;
-        var zeta = KeyChooser.Zeta(keys, skew);
-        var chooser = new KeyChooser(keys, skew, seed: 7, zeta);
-        var counts = new int[keys];
-        for (var i = 0; i < draws; i++)
-            counts[chooser.NextRank()]++;
-
-        // The generator computes the probabilities of the two most popular keys exactly. The other keys need a larger tolerance,
-        // because the generator approximates their probabilities with an integral.
-        foreach (var (rank, tolerance) in new[] { (0, 0.03), (1, 0.05), (9, 0.25), (99, 0.25) })
-        {
-            var expected = draws * Math.Pow(rank + 1, -skew) / zeta;
-            Assert.True(
-                Math.Abs(counts[rank] - expected) < tolerance * expected,
-                $"Rank {rank} was chosen {counts[rank]} times, expected about {expected:f0}."
-            );
-        }
-        Assert.Equal(draws, counts.Sum());
-    }
-
     [Fact]
-    public void KeyChooser_chooses_keys_uniformly_when_the_skew_is_zero()
+    public void Workload_chooses_keys_uniformly()
     {
-        const int keys = 100,
-            draws = 200_000;
-        var chooser = new KeyChooser(keys, 0, seed: 7, KeyChooser.Zeta(keys, 0));
-        var counts = new int[keys];
-        for (var i = 0; i < draws; i++)
-            counts[chooser.Next()]++;
+        var workload = new Workload { Keys = 100 };
+        var random = new Random(7);
+        var counts = new int[workload.Keys];
+        for (var i = 0; i < 200_000; i++)
+            counts[workload.NextKey(random)]++;
         Assert.All(counts, c => Assert.InRange(c, 1700, 2300));
-    }
-
-    [Theory]
-    [InlineData(1)]
-    [InlineData(2)]
-    [InlineData(3)]
-    [InlineData(10_000)]
-    public void KeyChooser_returns_only_valid_key_indexes(int keys)
-    {
-        var chooser = new KeyChooser(keys, 0.99, seed: 7, KeyChooser.Zeta(keys, 0.99));
-        for (var i = 0; i < 10_000; i++)
-            Assert.InRange(chooser.Next(), 0, keys - 1);
     }
 
     [Fact]
@@ -121,17 +82,16 @@ public sealed class LoadTests
     {
         // The target rate is too high to reach, so the next call is always overdue. If the generator started each call from the
         // previous call's completion callback, the stack would overflow.
-        var outcomes = new OutcomeCounts();
-        using var window = new MeasurementWindow { Outcomes = outcomes };
+        using var window = new MeasurementWindow();
         var store = new RefusingStore(expectedCalls: 200_000);
-        var callers = new OpenLoopGenerator([store], new Workload { Rate = 1e12, IsOverload = true }, window, seed: 1);
+        var callers = new OpenLoopGenerator([store], new Workload { Rate = 1e12 }, window, seed: 1);
 
+        window.Open();
         callers.Start();
         await store.ReachedExpectedCalls;
         await callers.StopAsync();
 
-        Assert.Equal(store.Calls, outcomes["BUSY"]);
-        Assert.Equal(store.Calls, outcomes.Total);
+        Assert.Equal(store.Calls, window.FailedCount);
     }
 
     [Fact]
@@ -157,7 +117,6 @@ public sealed class LoadTests
         {
             if (++Calls == expectedCalls)
                 _reached.SetResult();
-            call.FailureReason = "-BUSY The node is overloaded.";
             call.Complete(succeeded: false);
         }
 

@@ -73,7 +73,6 @@ public sealed class RangesTests
     public void Workload_chooses_keys_that_were_not_preloaded_when_it_inserts()
     {
         var workload = new Workload { InsertsNewKeys = true, Keys = int.MaxValue / 2 };
-        var chooser = new KeyChooser(workload.Keys, 0, seed: 1, zeta: 0);
-        Assert.All(Enumerable.Range(0, 100), _ => Assert.True(workload.NextKey(chooser) >= workload.Keys));
+        Assert.All(Enumerable.Range(0, 100), _ => Assert.True(workload.NextKey(Random.Shared) >= workload.Keys));
     }
 }

@@ -31,7 +31,7 @@ public sealed class RespLoadTests
     [Fact]
     public void RespCommands_encode_GET_SET_and_WAIT_as_RESP_arrays()
     {
-        var commands = new RespCommands(new RespDialect(RespCompareAndSetMode.IfEqual, 2), new Dataset(3));
+        var commands = new RespCommands(new Dataset(3), replicas: 2);
         commands.Write(new Call(null!) { Kind = Kind.Get, Key = 5 });
         Assert.Equal("*2\r\n$3\r\nGET\r\n$16\r\n0000030000000005\r\n", Encoding.ASCII.GetString(commands.Bytes));
         commands.Clear();

@@ -23,7 +23,7 @@ internal sealed class EtcdBulkStore(string directory, BulkOptions options) : Bul
     private readonly EtcdMember[] _members =
     [
         .. FreePorts
-            .Tcp(2 * EtcdServers.DefaultMembers)
+            .Tcp(2 * EtcdServers.MemberCount)
             .Chunk(2)
             .Select((ports, i) => new EtcdMember(i, $"http://127.0.0.1:{ports[0]}", $"http://127.0.0.1:{ports[1]}")),
     ];

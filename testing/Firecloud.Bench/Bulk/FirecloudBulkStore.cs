@@ -313,7 +313,7 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
     private async Task RunUnderLoadAsync(MeasurementWindow window, int seed, Func<Task> run, double rate = 0)
     {
         using var loop = new RespLoop();
-        var connections = loop.Connect(Clients, _ports[..1], default, Data);
+        var connections = loop.Connect(Clients, _ports[..1], Data);
         var workload = new Workload
         {
             Keys = Options.Keys,

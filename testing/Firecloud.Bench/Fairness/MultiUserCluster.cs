@@ -45,10 +45,10 @@ internal sealed class MultiUserCluster : IAsyncDisposable
     /// <summary>Gets the most recently started process of each node.</summary>
     public IReadOnlyList<ServerProcess> Servers => [.. Enumerable.Range(0, Nodes).Select(_cluster.Node)];
 
-    /// <summary>Starts the nodes, waits until every node is serving, and runs the preload if there is one.</summary>
+    /// <summary>Starts the nodes, waits until every node is serving, and runs the preload.</summary>
     /// <exception cref="SetupException">A node did not start.</exception>
     public static async Task<MultiUserCluster> StartAsync(
-        Func<MultiUserCluster, Task>? preloadAsync = null,
+        Func<MultiUserCluster, Task> preloadAsync,
         string settings = "",
         bool usesTls = false
     )
@@ -57,8 +57,7 @@ internal sealed class MultiUserCluster : IAsyncDisposable
         try
         {
             await cluster.StartStoppedNodesAsync();
-            if (preloadAsync is not null)
-                await preloadAsync(cluster);
+            await preloadAsync(cluster);
             return cluster;
         }
         catch

@@ -19,12 +19,6 @@ internal abstract class DelayedStore(DelayedNetwork network) : IBenchmarkStore
 
     public DelayedNetwork Network => network;
 
-    /// <summary>
-    /// Gets or sets a value indicating whether new clients connect to an etcd follower or a Firecloud node that owns no shard,
-    /// instead of the leader or shard owner.
-    /// </summary>
-    public bool ConnectsToFollower { get; set; }
-
     public abstract IReadOnlyList<ServerProcess> Servers { get; }
 
     /// <summary>Gets the addresses to which the store's own client library connects.</summary>
@@ -48,10 +42,10 @@ internal sealed class DelayedEtcd(DelayedNetwork network, EtcdServers etcd) : De
 
     public static async Task<DelayedEtcd> StartAsync(string directory, DeploymentProfile profile)
     {
-        var network = await DelayedNetwork.CreateAsync(EtcdServers.DefaultMembers, profile);
+        var network = await DelayedNetwork.CreateAsync(EtcdServers.MemberCount, profile);
         try
         {
-            return new DelayedEtcd(network, await EtcdServers.StartAsync(directory, network: network));
+            return new DelayedEtcd(network, await EtcdServers.StartAsync(directory, network));
         }
         catch
         {
@@ -61,7 +55,7 @@ internal sealed class DelayedEtcd(DelayedNetwork network, EtcdServers etcd) : De
     }
 
     public override Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
-        etcd.ConnectToMemberAsync(leader: !ConnectsToFollower, connections, data);
+        etcd.ConnectSeparatelyAsync(connections, data);
 
     public override async ValueTask DisposeAsync()
     {
@@ -129,10 +123,8 @@ internal sealed class DelayedFirecloud : DelayedStore
     // Connect to node 0 to reach the owner, because node 0 is the master and owns all shards.
     public override Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
-        var host = IPAddress.Parse(Network.Slot.Address(ConnectsToFollower ? 1 : 0));
-        return Task.FromResult(
-            _loop.Connect(connections, [RespPort], new RespDialect(RespCompareAndSetMode.IfEqual, 0), data, host)
-        );
+        var host = IPAddress.Parse(Network.Slot.Address(0));
+        return Task.FromResult(_loop.Connect(connections, [RespPort], data, host));
     }
 
     public override async ValueTask DisposeAsync()

@@ -69,7 +69,7 @@ internal static class TransactionsBench
             new CommandLoad(title, create) { Connections = 1 }.ToMetric(ZonesMaster);
 
         static Metric Shared(int connections) =>
-            new MultiplexerLoad($"StackExchange.Redis, {SharedRate} per second on {connections}", null, SharedReadFraction)
+            new MultiplexerLoad($"StackExchange.Redis, {SharedRate} per second on {connections}", SharedReadFraction)
             {
                 Connections = connections,
                 Rate = SharedRate,

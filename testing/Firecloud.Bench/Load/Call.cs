@@ -5,11 +5,6 @@ internal enum Kind : byte
 {
     Get,
     Put,
-
-    /// <summary>
-    /// A compare-and-set on an existing key. The load always writes the same value to a key, so concurrent calls never conflict.
-    /// </summary>
-    CompareAndSet,
 }
 
 /// <summary>Receives the completion of benchmark calls.</summary>

@@ -15,13 +15,7 @@ internal sealed class ClosedLoopGenerator : ILoadGenerator
     public ClosedLoopGenerator(IReadOnlyList<IConnection> connections, Workload workload, MeasurementWindow window, int seed)
     {
         (_window, _workload) = (window, workload);
-        var zeta = KeyChooser.Zeta(workload.Keys, workload.Skew);
-        _callers =
-        [
-            .. connections
-                .Take(workload.Clients)
-                .Select((c, i) => new Caller(this, c, new KeyChooser(workload.Keys, workload.Skew, seed + i, zeta))),
-        ];
+        _callers = [.. connections.Take(workload.Clients).Select((c, i) => new Caller(this, c, new Random(seed + i)))];
     }
 
     public void Start()
@@ -41,14 +35,14 @@ internal sealed class ClosedLoopGenerator : ILoadGenerator
     {
         private readonly ClosedLoopGenerator _generator;
         private readonly IConnection _connection;
-        private readonly KeyChooser _keys;
+        private readonly Random _random;
         private readonly Call[] _calls;
         private readonly TaskCompletionSource _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
         private int _inFlight;
 
-        public Caller(ClosedLoopGenerator generator, IConnection connection, KeyChooser keys)
+        public Caller(ClosedLoopGenerator generator, IConnection connection, Random random)
         {
-            (_generator, _connection, _keys) = (generator, connection, keys);
+            (_generator, _connection, _random) = (generator, connection, random);
             _calls = [.. Enumerable.Range(0, generator._workload.Depth).Select(_ => new Call(this))];
         }
 
@@ -61,11 +55,8 @@ internal sealed class ClosedLoopGenerator : ILoadGenerator
             var now = Stopwatch.GetTimestamp();
             foreach (var call in _calls)
             {
-                call.Kind =
-                    _keys.NextBool(workload.ReadFraction) ? Kind.Get
-                    : workload.UseCompareAndSet ? Kind.CompareAndSet
-                    : Kind.Put;
-                call.Key = workload.NextKey(_keys);
+                call.Kind = workload.NextKind(_random);
+                call.Key = workload.NextKey(_random);
                 call.StartTimestamp = now;
             }
             // Prepare the whole batch before sending any call. A call can complete synchronously, and the last completion starts

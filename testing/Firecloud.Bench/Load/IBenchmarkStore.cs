@@ -6,7 +6,7 @@ namespace Firecloud.Bench.Load;
 /// <summary>The running servers of a store.</summary>
 internal interface IServerGroup : IAsyncDisposable
 {
-    /// <summary>Gets the server processes. The list is empty if the store runs inside this process.</summary>
+    /// <summary>Gets the server processes. The list is empty if a script has started the servers.</summary>
     IReadOnlyList<ServerProcess> Servers { get; }
 }
 

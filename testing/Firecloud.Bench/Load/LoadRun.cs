@@ -12,9 +12,6 @@ internal readonly record struct Measurement(double PerSecond, double P50, double
 {
     /// <summary>Gets the 99th percentile latency of gets only, in microseconds.</summary>
     public double GetP99 { get; init; }
-
-    /// <summary>Gets the number of calls per second that an open loop really started, or 0 for a closed loop.</summary>
-    public double OfferedPerSecond { get; init; }
 }
 
 /// <summary>Runs a workload against a store and measures it.</summary>
@@ -26,12 +23,11 @@ internal static class LoadRun
         Workload workload,
         TimeSpan warmUp,
         TimeSpan time,
-        int seed,
-        OutcomeCounts? outcomes = null
+        int seed
     )
     {
         var connections = await peer.ConnectAsync(workload.Clients, new Dataset(workload.Bytes));
-        using var window = new MeasurementWindow { Outcomes = outcomes };
+        using var window = new MeasurementWindow();
         var callers =
             workload.Rate > 0
                 ? (ILoadGenerator)new OpenLoopGenerator(connections, workload, window, seed)
@@ -42,7 +38,6 @@ internal static class LoadRun
         window.Open();
         await Task.Delay(time);
         window.Close();
-        var offered = (callers as OpenLoopGenerator)?.StartedPerSecond ?? 0;
         servers = [.. GetCpuSeconds(peer).Zip(servers, (after, before) => Math.Max(0, after - before))];
         client = Environment.CpuUsage.TotalTime - client;
         await callers.StopAsync();
@@ -59,7 +54,6 @@ internal static class LoadRun
         )
         {
             GetP99 = Percentile(window.ReadLatencies(), 99),
-            OfferedPerSecond = offered,
         };
     }
 

@@ -16,12 +16,6 @@ internal sealed class MeasurementWindow : IDisposable
     private long _opened;
     private double _seconds;
 
-    /// <summary>
-    /// Gets the outcome counters, or null if outcomes are not counted. They include calls that complete outside the measurement
-    /// window, because a call that times out often completes after the window has closed.
-    /// </summary>
-    public OutcomeCounts? Outcomes { get; init; }
-
     public void Open()
     {
         _opened = Stopwatch.GetTimestamp();
@@ -34,11 +28,9 @@ internal sealed class MeasurementWindow : IDisposable
         _seconds = Stopwatch.GetElapsedTime(_opened).TotalSeconds;
     }
 
-    /// <summary>Records a completed call if the measurement window is open. The call's outcome is always counted.</summary>
+    /// <summary>Records a completed call if the measurement window is open.</summary>
     public void RecordCall(Call call, bool succeeded)
     {
-        Outcomes?.Add(succeeded ? OutcomeCounts.Ok : call.FailureReason ?? OutcomeCounts.Closed);
-        call.FailureReason = null;
         if (!_open)
             return;
         var counts = _counts.Value!;

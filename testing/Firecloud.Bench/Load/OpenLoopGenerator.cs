@@ -21,7 +21,7 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
     private readonly Stack<Call> _free = [];
     private readonly Workload _workload;
     private readonly MeasurementWindow _window;
-    private readonly KeyChooser _keys;
+    private readonly Random _random;
     private readonly Thread _pacer;
     private readonly TaskCompletionSource _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private long _start;
@@ -31,7 +31,7 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
     public OpenLoopGenerator(IReadOnlyList<IConnection> connections, Workload workload, MeasurementWindow window, int seed)
     {
         (_workload, _window) = (workload, window);
-        _keys = new KeyChooser(workload.Keys, workload.Skew, seed, KeyChooser.Zeta(workload.Keys, workload.Skew));
+        _random = new Random(seed);
         foreach (var connection in connections)
         {
             for (var i = 0; i < workload.Depth; i++)
@@ -43,11 +43,6 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
         }
         _pacer = new Thread(Run) { IsBackground = true, Name = "pacer" };
     }
-
-    /// <summary>
-    /// Gets the mean number of calls started per second, which falls below the target rate if all clients are busy.
-    /// </summary>
-    public double StartedPerSecond => Volatile.Read(ref _startedCount) / Stopwatch.GetElapsedTime(_start).TotalSeconds;
 
     public void Start()
     {
@@ -103,8 +98,6 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
             }
             if (call is not null)
                 Send(call);
-            else if (_workload.IsOverload)
-                Thread.Sleep(1);
             else
                 Pause();
         }
@@ -117,11 +110,8 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
         if (_stopping || due > Stopwatch.GetTimestamp())
             return false;
         _startedCount++;
-        call.Kind =
-            _keys.NextBool(_workload.ReadFraction) ? Kind.Get
-            : _workload.UseCompareAndSet ? Kind.CompareAndSet
-            : Kind.Put;
-        call.Key = _workload.NextKey(_keys);
+        call.Kind = _workload.NextKind(_random);
+        call.Key = _workload.NextKey(_random);
         call.StartTimestamp = due;
         return true;
     }

@@ -31,7 +31,7 @@ internal sealed class Preloader : ICaller
         int maxInFlight = DefaultInFlight
     ) => FillAsync(peer, first, count, new Dataset(bytes), maxInFlight);
 
-    /// <summary>Writes a range of keys so that later gets and compare-and-set calls find them. Failed puts are retried.</summary>
+    /// <summary>Writes a range of keys so that later gets find them. Failed puts are retried.</summary>
     /// <param name="peer">The store to preload.</param>
     /// <param name="first">The index of the first key.</param>
     /// <param name="count">The number of keys to write.</param>

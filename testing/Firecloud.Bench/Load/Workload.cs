@@ -12,23 +12,14 @@ internal sealed record Workload
     public const int DefaultKeys = 10_000;
     public const int DefaultBytes = 100;
 
-    /// <summary>Gets the fraction of operations that are gets, from 0 to 1. The remaining operations are writes.</summary>
+    /// <summary>Gets the fraction of operations that are gets, from 0 to 1. The remaining operations are puts.</summary>
     public double ReadFraction { get; init; }
-
-    /// <summary>Gets a value indicating whether writes use compare-and-set instead of put.</summary>
-    public bool UseCompareAndSet { get; init; }
 
     /// <summary>Gets a value indicating whether puts create new keys in random order instead of overwriting keys.</summary>
     public bool InsertsNewKeys { get; init; }
 
     /// <summary>Gets the number of distinct keys.</summary>
     public int Keys { get; init; } = DefaultKeys;
-
-    /// <summary>
-    /// Gets the Zipf exponent of the key distribution, in the range [0, 1). A value of 0 gives a uniform distribution. YCSB uses
-    /// 0.99.
-    /// </summary>
-    public double Skew { get; init; }
 
     /// <summary>Gets the value size, in bytes.</summary>
     public int Bytes { get; init; } = DefaultBytes;
@@ -47,18 +38,12 @@ internal sealed record Workload
     /// </summary>
     public double Rate { get; init; }
 
-    /// <summary>
-    /// Gets a value indicating whether the rate exceeds the capacity of the store. The open loop then starts its calls in bursts
-    /// once per millisecond, which needs less CPU time but distorts short latencies.
-    /// </summary>
-    public bool IsOverload { get; init; }
-
-    /// <summary>Gets the label of the operation mix: put, insert, get, 95/5, 50/50 or cas.</summary>
+    /// <summary>Gets the label of the operation mix: put, insert, get, or the shares of gets and puts, such as 50/50.</summary>
     public string Mix =>
         ReadFraction switch
         {
             0 when InsertsNewKeys => "insert",
-            0 => UseCompareAndSet ? "cas" : "put",
+            0 => "put",
             1 => "get",
             _ => FormattableString.Invariant($"{100 * ReadFraction:f0}/{100 * (1 - ReadFraction):f0}"),
         };
@@ -69,20 +54,22 @@ internal sealed record Workload
         + (Depth > 1 ? $", pipeline depth {Depth}" : "")
         + (Keys != DefaultKeys ? $", {Spread.Format(Keys)} keys" : "")
         + (Bytes != DefaultBytes ? $", {Spread.Format(Bytes)} B" : "")
-        + (Skew > 0 ? $", Zipf {Spread.Format(Skew)}" : "")
         + (Rate > 0 ? $", fixed rate {Spread.Format(Rate)}/s" : "");
+
+    /// <summary>Returns the kind of the next operation.</summary>
+    public Kind NextKind(Random random) => random.NextDouble() < ReadFraction ? Kind.Get : Kind.Put;
 
     /// <summary>Returns the index of the key for the next operation.</summary>
     /// <remarks>
     /// Inserts choose randomly among two billion keys, so even after ten million inserts only one in 200 hits an existing key.
     /// The choice is not seeded, because runs with the same seed would write the same keys.
     /// </remarks>
-    public int NextKey(KeyChooser existing) => InsertsNewKeys ? Random.Shared.Next(Keys, int.MaxValue) : existing.Next();
+    public int NextKey(Random random) => InsertsNewKeys ? Random.Shared.Next(Keys, int.MaxValue) : random.Next(Keys);
 }
 
 /// <summary>
-/// Generates the keys and values of a workload. Each key has a fixed value, so that a compare-and-set knows the expected value.
-/// Datasets with different value sizes use different keys.
+/// Generates the keys and values of a workload. Each key has a fixed value. Datasets with different value sizes use different
+/// keys.
 /// </summary>
 internal sealed class Dataset
 {

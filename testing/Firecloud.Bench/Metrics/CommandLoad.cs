@@ -1,6 +1,5 @@
 using Firecloud.Bench.Load;
 using Firecloud.TestSupport.Clients;
-using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Metrics;
 
@@ -24,14 +23,10 @@ internal sealed class CommandLoad(string title, Func<int, string[][]> createRequ
     /// </summary>
     public bool EncodesEachRequest { get; init; }
 
-    /// <summary>Gets an optional command that each connection sends before the measurement starts.</summary>
-    public string[]? Setup { get; init; }
-
-    /// <summary>Creates a load with one two-key transaction in flight per caller. The callers share the connections.</summary>
-    public static CommandLoad CreateExec(int connections)
+    /// <summary>Creates a load in which each connection has one two-key transaction in flight.</summary>
+    public static CommandLoad CreateExec()
     {
-        var depth = Callers / connections;
-        return new CommandLoad($"EXEC, {depth} per connection", CreateTransaction) { Connections = connections, Depth = depth };
+        return new CommandLoad("EXEC, 1 per connection", CreateTransaction);
 
         static string[][] CreateTransaction(int key) =>
             [
@@ -59,8 +54,6 @@ internal sealed class CommandLoad(string title, Func<int, string[][]> createRequ
             {
                 var (host, port) = store.GetEndpoint(i);
                 clients.Add(await RespClient.ConnectAsync(host, port));
-                if (Setup is not null && await clients[i].ExecuteAsync(Setup, CancellationToken.None) is { IsError: true } error)
-                    throw new SetupException($"{Title}: {Setup[0]} failed: {error.Text}");
             }
             return await MeasureAsync(clients, time, client => SendPipelineAsync(client, replies));
         }

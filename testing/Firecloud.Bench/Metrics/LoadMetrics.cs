@@ -11,7 +11,6 @@ internal static class LoadMetrics
     public const string ServerCpu = "CPU per call of all servers, µs";
     public const string MasterCpu = "CPU per call of the master, µs";
     public const string ClientCpu = "CPU per call of the client, µs";
-    public const string ServerMemory = "memory of all servers, MiB";
 
     public static readonly Workload Puts = new() { Clients = 64 };
     public static readonly Workload Gets = Puts with { ReadFraction = 1 };
@@ -25,7 +24,7 @@ internal static class LoadMetrics
             MeasureAsync(store, workload, time)
         );
         var usesDefaultKeys = workload is { Keys: Workload.DefaultKeys, Bytes: Workload.DefaultBytes };
-        return usesDefaultKeys || workload is { ReadFraction: 0, UseCompareAndSet: false }
+        return usesDefaultKeys || workload.ReadFraction == 0
             ? metric
             : metric with
             {
@@ -69,7 +68,6 @@ internal static class LoadMetrics
             [GetP99] = run.GetP99 / 1000,
             [ServerCpu] = run.Cpu,
             [ClientCpu] = run.ClientCpu,
-            [ServerMemory] = store.Servers.Sum(server => server.ResidentBytes) >> 20,
         };
     }
 }

@@ -1,14 +1,12 @@
 using Firecloud.Bench.Load;
-using Firecloud.Bench.Stores;
 using StackExchange.Redis;
 
 namespace Firecloud.Bench.Metrics;
 
 /// <summary>Callers that share StackExchange.Redis connections, and send SET and GET.</summary>
 /// <param name="title">The display name.</param>
-/// <param name="user">The user that logs in, or null.</param>
 /// <param name="readFraction">The fraction of the commands that are GET, from 0 to 1.</param>
-internal sealed class MultiplexerLoad(string title, User? user, double readFraction) : RequestLoad(title)
+internal sealed class MultiplexerLoad(string title, double readFraction) : RequestLoad(title)
 {
     public int Connections { get; init; } = 1;
 
@@ -18,8 +16,6 @@ internal sealed class MultiplexerLoad(string title, User? user, double readFract
         var options = new ConfigurationOptions
         {
             EndPoints = { { host, port } },
-            User = user?.Name,
-            Password = user?.Password,
             ConnectTimeout = 30_000,
             AsyncTimeout = 30_000,
         };

@@ -2,7 +2,6 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Runner;
-using Firecloud.TestSupport.Clients;
 
 namespace Firecloud.Bench.Metrics;
 
@@ -12,22 +11,14 @@ internal abstract class RequestLoad(string title)
 {
     public const int Callers = 64;
 
-    public const string CounterError = "difference between counters and increments";
-
     protected const int Keys = Workload.DefaultKeys;
 
     private readonly ConcurrentQueue<double> _latenciesMs = new();
-    private long _counterError;
     private long _done;
     private long _failed;
 
     /// <summary>Gets the keys and values that <see cref="StoreManager"/> preloads.</summary>
     public static Dataset Data { get; } = new(Workload.DefaultBytes);
-
-    public string Title => title;
-
-    /// <summary>Gets the keys that each successful request increments.</summary>
-    public string[] Counters { get; init; } = [];
 
     /// <summary>Gets the steps per second of all callers together, or 0 if each caller repeats its step immediately.</summary>
     public double Rate { get; init; }
@@ -37,15 +28,13 @@ internal abstract class RequestLoad(string title)
     /// <summary>Creates a metric that reports this load's successful requests per second and its error count.</summary>
     public Metric ToMetric(Contender contender) => Metric.Create<IRespStore>(title, contender, async (store, time) =>
         {
-            var (before, doneBefore) = (await ReadCountersAsync(store.Ports[0]), Done);
+            var doneBefore = Done;
             _latenciesMs.Clear();
             var cpuSecondsBefore = store.Servers.Sum(server => server.CpuSeconds);
             var masterSecondsBefore = store.Servers.Take(1).Sum(server => server.CpuSeconds);
             var rate = await RunAsync(store, time);
             var masterSeconds = store.Servers.Take(1).Sum(server => server.CpuSeconds) - masterSecondsBefore;
             var cpuSeconds = store.Servers.Sum(server => server.CpuSeconds) - cpuSecondsBefore;
-            foreach (var (from, to) in before.Zip(await ReadCountersAsync(store.Ports[0])))
-                _counterError += Math.Abs(to - from - (Done - doneBefore));
             return new Sample
             {
                 [Sample.PerSecond] = rate,
@@ -53,7 +42,6 @@ internal abstract class RequestLoad(string title)
                 [LoadMetrics.ServerCpu] = 1e6 * cpuSeconds / (Done - doneBefore),
                 [LoadMetrics.MasterCpu] = 1e6 * masterSeconds / (Done - doneBefore),
                 [Sample.Failures] = _failed,
-                [CounterError] = _counterError,
             };
         });
 
@@ -102,11 +90,5 @@ internal abstract class RequestLoad(string title)
             Interlocked.Increment(ref _done);
         else if (Interlocked.Increment(ref _failed) == 1)
             Console.Error.WriteLine($"{title} failed: {error}");
-    }
-
-    private async Task<long[]> ReadCountersAsync(int port)
-    {
-        var replies = await Task.WhenAll(Counters.Select(key => RespClient.ExecuteOnceAsync(port, "GET", key)));
-        return [.. replies.Select(reply => reply.IsNull ? 0 : reply.Number)];
     }
 }

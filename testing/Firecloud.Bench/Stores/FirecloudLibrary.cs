@@ -12,7 +12,6 @@ namespace Firecloud.Bench.Stores;
 using Calls = (
     Func<byte[], Task<ReadOnlyMemory<byte>?>> GetAsync,
     Func<byte[], byte[], Task<bool>> PutAsync,
-    Func<byte[], byte[], Task<bool>> CompareAndSetAsync,
     Func<string, string, long, Task<string?>> TransferAsync,
     Func<string, Action<ReadOnlySpan<byte>, ReadOnlySpan<byte>>, Task> ReadAsync,
     Func<string, Action<ReadOnlySpan<byte>, ReadOnlySpan<byte>>, Task<TimeSpan>> WatchAsync,
@@ -95,14 +94,11 @@ internal sealed class FirecloudLibrary(
             return new ClientAdapter(await FirecloudClient.ConnectAsync(seeds, options)).ToCalls();
         }
 
-        private Calls ToCalls() => (GetAsync, PutAsync, CompareAndSetAsync, TransferAsync, ReadAsync, WatchAsync, client);
+        private Calls ToCalls() => (GetAsync, PutAsync, TransferAsync, ReadAsync, WatchAsync, client);
 
         private async Task<ReadOnlyMemory<byte>?> GetAsync(byte[] key) => (await client.GetAsync(key))?.Value;
 
         private async Task<bool> PutAsync(byte[] key, byte[] value) => !(await client.PutAsync(key, value)).IsNone;
-
-        private async Task<bool> CompareAndSetAsync(byte[] key, byte[] value) =>
-            (await client.CompareAndSetAsync(key, value, value)).Swapped;
 
         private async Task<string?> TransferAsync(string from, string to, long amount)
         {
@@ -156,8 +152,7 @@ internal sealed class FirecloudLibrary(
                 done = call.Kind switch
                 {
                     Kind.Get => (await client.GetAsync(data.Key(call.Key)))?.Length == data.Bytes,
-                    Kind.Put => await client.PutAsync(data.Key(call.Key), data.Value(call.Key)),
-                    _ => await client.CompareAndSetAsync(data.Key(call.Key), data.Value(call.Key)),
+                    _ => await client.PutAsync(data.Key(call.Key), data.Value(call.Key)),
                 };
             }
             catch (Exception e)

@@ -7,9 +7,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Stores;
 
-/// <summary>
-/// A <see cref="ProcessCluster"/> of four loopback nodes with default settings, and its optional monitoring clients.
-/// </summary>
+/// <summary>A <see cref="ProcessCluster"/> of four loopback nodes with default settings.</summary>
 internal sealed class FirecloudNodes : IAsyncDisposable
 {
     /// <summary>
@@ -24,13 +22,11 @@ internal sealed class FirecloudNodes : IAsyncDisposable
 
     private readonly List<ServerProcess> _servers = [];
     private readonly ProcessCluster _cluster;
-    private readonly MonitoringClients? _monitoring;
 
-    private FirecloudNodes(string host, string directory, bool onDisk, bool monitored, bool secured, string settings)
+    private FirecloudNodes(string host, string directory, bool onDisk, bool secured)
     {
         HostDll = host;
         (User, ClientSecret) = secured ? (User.Application, TestSecrets.Clients) : (null, null);
-        _monitoring = monitored ? new MonitoringClients(Nodes) : null;
         _cluster = ProcessCluster.Create(
             new ProcessClusterOptions
             {
@@ -38,7 +34,7 @@ internal sealed class FirecloudNodes : IAsyncDisposable
                 RootDirectory = directory,
                 OnDisk = onDisk,
                 RespPorts = RespPorts,
-                Settings = secured ? $"{FormatSecuritySettings()}\n{settings}" : settings,
+                Settings = secured ? FormatSecuritySettings() : "",
             }
         );
     }
@@ -72,27 +68,21 @@ internal sealed class FirecloudNodes : IAsyncDisposable
     /// <param name="directory">The directory for the configuration files and data of the nodes.</param>
     /// <param name="onDisk">True to store data on disk, or false to keep data in memory.</param>
     /// <param name="baseline">True to run the baseline build.</param>
-    /// <param name="monitored">True to enable all monitoring features.</param>
     /// <param name="secured">True to require secrets and passwords.</param>
-    /// <param name="settings">Additional HOCON settings.</param>
     public static async Task<FirecloudNodes> StartAsync(
         string directory,
         bool onDisk,
         bool baseline = false,
-        bool monitored = false,
-        bool secured = false,
-        string settings = ""
+        bool secured = false
     )
     {
         var host = GetHostDll(baseline ? BaselineHostVariable : HostVariable);
-        var servers = new FirecloudNodes(host, directory, onDisk, monitored, secured, settings);
+        var servers = new FirecloudNodes(host, directory, onDisk, secured);
         try
         {
             for (var i = 0; i < Nodes; i++)
-                servers._servers.Add(servers._cluster.Start(i, environment: servers._monitoring?.GetEnvironment(i)));
+                servers._servers.Add(servers._cluster.Start(i));
             await WaitUntilServingAsync("Firecloud", servers._servers, servers.RespPorts, servers.User);
-            if (servers._monitoring is not null)
-                await servers._monitoring.StartAsync();
             return servers;
         }
         catch
@@ -135,12 +125,7 @@ internal sealed class FirecloudNodes : IAsyncDisposable
         }
     }
 
-    public async ValueTask DisposeAsync()
-    {
-        if (_monitoring is not null)
-            await _monitoring.DisposeAsync();
-        await _cluster.DisposeAsync();
-    }
+    public ValueTask DisposeAsync() => _cluster.DisposeAsync();
 }
 
 /// <summary>Accesses Firecloud over the Redis protocol, with connections distributed over the given ports.</summary>
@@ -158,9 +143,7 @@ internal sealed class FirecloudResp(FirecloudNodes nodes, int[] ports) : IRespSt
     public string[] Addresses => nodes.Addresses;
 
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
-        Task.FromResult(
-            _loop.Connect(connections, ports, new RespDialect(RespCompareAndSetMode.IfEqual, 0), data, user: nodes.User)
-        );
+        Task.FromResult(_loop.Connect(connections, ports, data, user: nodes.User));
 
     public ValueTask DisposeAsync()
     {

@@ -43,7 +43,7 @@ internal sealed class GarnetServer : IRespStore
     }
 
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
-        Task.FromResult(_loop.Connect(connections, Ports, new RespDialect(RespCompareAndSetMode.Script, 0), data));
+        Task.FromResult(_loop.Connect(connections, Ports, data));
 
     public async ValueTask DisposeAsync()
     {

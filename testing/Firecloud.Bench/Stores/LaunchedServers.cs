@@ -21,9 +21,6 @@ internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, S
 
     public int[] Ports => respPorts[..1];
 
-    /// <summary>Gets the UDP address of each node.</summary>
-    public IEnumerable<string> Addresses => cluster.Addresses;
-
     /// <summary>Starts the cluster by running scripts/launch.sh.</summary>
     /// <exception cref="SetupException">The script failed.</exception>
     public static async Task<LaunchedServers> StartAsync()
@@ -41,7 +38,7 @@ internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, S
     }
 
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
-        Task.FromResult(_loop.Connect(connections, Ports, new RespDialect(RespCompareAndSetMode.IfEqual, 0), data));
+        Task.FromResult(_loop.Connect(connections, Ports, data));
 
     public async ValueTask DisposeAsync()
     {

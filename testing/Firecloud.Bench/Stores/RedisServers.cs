@@ -83,8 +83,8 @@ internal sealed class RedisServers : IRespStore
 
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
-        var dialect = new RespDialect(RespCompareAndSetMode.Script, _safety == RedisDurability.SyncedAndWaited ? Replicas : 0);
-        return Task.FromResult(_loop.Connect(connections, Ports, dialect, data));
+        var replicas = _safety == RedisDurability.SyncedAndWaited ? Replicas : 0;
+        return Task.FromResult(_loop.Connect(connections, Ports, data, replicas: replicas));
     }
 
     public async ValueTask DisposeAsync()

@@ -49,7 +49,7 @@ internal static class VersionsBench
             .. CompareReads("GET in pipelines of 16", keyCount: 1),
             .. CompareReads("MGET of 16", keyCount: ReadsPerBatch),
             .. CompareCost("sessions", build => SessionLoad.CreateMetric(build.Owner), MasterCpu),
-            .. Compare("exec", build => CommandLoad.CreateExec(RequestLoad.Callers).ToMetric(build.NonOwner)),
+            .. Compare("exec", build => CommandLoad.CreateExec().ToMetric(build.NonOwner)),
             .. Compare("mset", build =>
                 new CommandLoad("MSET of 10", CommandLoad.CreateMset) { Connections = 32 }.ToMetric(build.Owner)
             ),
@@ -57,7 +57,7 @@ internal static class VersionsBench
                 new CommandLoad("MSET of 10, one client", CommandLoad.CreateMset) { Connections = 1 }.ToMetric(build.Owner)
             ),
             .. Compare("shared", build =>
-                new MultiplexerLoad("one StackExchange.Redis connection", null, readFraction: 0.5).ToMetric(build.Owner)
+                new MultiplexerLoad("one StackExchange.Redis connection", readFraction: 0.5).ToMetric(build.Owner)
             ),
             .. Compare("client", build => Run(build.Library, Puts)),
             .. Compare("client", build => Run(build.Library, Gets)),

@@ -29,19 +29,17 @@ internal sealed class EtcdConnection(CallInvoker invoker, Dataset data) : IConne
         try
         {
             var key = UnsafeByteOperations.UnsafeWrap(data.Key(call.Key));
-            switch (call.Kind)
+            if (call.Kind == Kind.Get)
             {
-                case Kind.Get:
-                    var range = await _client.GetAsync(new RangeRequest { Key = key });
-                    done = range.Kvs is [var found] && found.Value.Length == data.Bytes;
-                    break;
-                case Kind.Put:
-                    await _client.PutAsync(Put(key, call));
-                    done = true;
-                    break;
-                default:
-                    done = (await _client.TransactionAsync(IfValueIsUnchanged(Put(key, call)))).Succeeded;
-                    break;
+                var range = await _client.GetAsync(new RangeRequest { Key = key });
+                done = range.Kvs is [var found] && found.Value.Length == data.Bytes;
+            }
+            else
+            {
+                await _client.PutAsync(
+                    new PutRequest { Key = key, Value = UnsafeByteOperations.UnsafeWrap(data.Value(call.Key)) }
+                );
+                done = true;
             }
         }
         catch (RpcException)
@@ -50,23 +48,4 @@ internal sealed class EtcdConnection(CallInvoker invoker, Dataset data) : IConne
         }
         call.Complete(done);
     }
-
-    private PutRequest Put(ByteString key, Call call) =>
-        new() { Key = key, Value = UnsafeByteOperations.UnsafeWrap(data.Value(call.Key)) };
-
-    private static TxnRequest IfValueIsUnchanged(PutRequest put) =>
-        new()
-        {
-            Compare =
-            {
-                new Compare
-                {
-                    Key = put.Key,
-                    Target = Compare.Types.CompareTarget.Value,
-                    Result = Compare.Types.CompareResult.Equal,
-                    Value = put.Value,
-                },
-            },
-            Success = { new RequestOp { RequestPut = put } },
-        };
 }

@@ -13,7 +13,7 @@ namespace Firecloud.Bench.Stores.Etcd;
 /// <summary>Runs an etcd cluster with default settings and accesses it over gRPC.</summary>
 internal sealed class EtcdServers : IRangeStore, ITransferStore
 {
-    public const int DefaultMembers = 3;
+    public const int MemberCount = 3;
 
     // The storage quota is 32 GiB, because millions of keys or large values exceed the default of 2 GiB.
     public static readonly string[] Flags = ["--logger=zap", "--log-level=error", "--quota-backend-bytes=34359738368"];
@@ -32,14 +32,13 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
 
     /// <summary>Starts the members and waits until each has completed a put.</summary>
     /// <param name="directory">The directory for the data of the members.</param>
-    /// <param name="count">The number of members.</param>
     /// <param name="network">The network in which the members run, or null to use the loopback interface.</param>
-    public static async Task<EtcdServers> StartAsync(string directory, int count = DefaultMembers, DelayedNetwork? network = null)
+    public static async Task<EtcdServers> StartAsync(string directory, DelayedNetwork? network = null)
     {
-        var ports = FreePorts.Tcp(2 * count);
+        var ports = FreePorts.Tcp(2 * MemberCount);
         EtcdMember[] members =
         [
-            .. Enumerable.Range(0, count).Select(i => new EtcdMember(i, Url(i, ports[i]), Url(i, ports[count + i]))),
+            .. Enumerable.Range(0, MemberCount).Select(i => new EtcdMember(i, Url(i, ports[i]), Url(i, ports[MemberCount + i]))),
         ];
         var etcd = new EtcdServers(members);
         try
@@ -69,18 +68,18 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
 
     /// <summary>Connects to the current leader, which serves linearizable reads with the fewest messages.</summary>
     public async Task<IRangeClient> ConnectRangesAsync() =>
-        new EtcdRangeClient(_channels[await FindMemberAsync(leader: true)].CreateCallInvoker());
+        new EtcdRangeClient(_channels[await FindLeaderAsync()].CreateCallInvoker());
 
-    /// <summary>Creates connections to the current leader or to one follower. Each connection has its own gRPC channel.</summary>
-    public async Task<IReadOnlyList<IConnection>> ConnectToMemberAsync(bool leader, int connections, Dataset data)
+    /// <summary>Creates connections to the current leader. Each connection has its own gRPC channel.</summary>
+    public async Task<IReadOnlyList<IConnection>> ConnectSeparatelyAsync(int connections, Dataset data)
     {
-        var member = await FindMemberAsync(leader);
+        var leader = await FindLeaderAsync();
         OpenChannels(connections * _members.Length);
         return
         [
             .. Enumerable
                 .Range(0, connections)
-                .Select(i => new EtcdConnection(_channels[member + (i * _members.Length)].CreateCallInvoker(), data)),
+                .Select(i => new EtcdConnection(_channels[leader + (i * _members.Length)].CreateCallInvoker(), data)),
         ];
     }
 
@@ -98,20 +97,20 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
     // Firecloud's clients use the owner, so etcd's clients use the leader. A follower would add a round trip to each request.
     private async Task<IEnumerable<CallInvoker>> ConnectToLeaderAsync(int clients)
     {
-        var leader = await FindMemberAsync(leader: true);
+        var leader = await FindLeaderAsync();
         OpenChannels(SharedChannels * _members.Length);
         return Enumerable
             .Range(0, clients)
             .Select(i => _channels[leader + (i % SharedChannels * _members.Length)].CreateCallInvoker());
     }
 
-    private async Task<int> FindMemberAsync(bool leader)
+    private async Task<int> FindLeaderAsync()
     {
         OpenChannels(_members.Length);
         for (var i = 0; i < _members.Length; i++)
         {
             var status = await new Maintenance.MaintenanceClient(_channels[i]).StatusAsync(new StatusRequest());
-            if (status.Leader != 0 && (status.Leader == status.Header.MemberId) == leader)
+            if (status.Leader == status.Header.MemberId)
                 return i;
         }
         throw new InvalidOperationException("etcd has no leader. Run the benchmark again on an idle machine.");

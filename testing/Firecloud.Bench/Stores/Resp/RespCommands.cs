@@ -3,23 +3,10 @@ using Firecloud.Bench.Load;
 
 namespace Firecloud.Bench.Stores.Resp;
 
-/// <summary>The command that a server uses for compare-and-set.</summary>
-internal enum RespCompareAndSetMode
-{
-    /// <summary>SET with the IFEQ option, which Valkey and Firecloud support.</summary>
-    IfEqual,
-
-    /// <summary>A Lua script. This mode is for servers that lack the IFEQ option, such as Redis 7.</summary>
-    Script,
-}
-
-/// <summary>The differences between Redis protocol servers that affect the benchmark commands.</summary>
-/// <param name="CompareAndSetMode">The command to use for compare-and-set.</param>
-/// <param name="Replicas">The number of replicas to WAIT for after each write, or 0 to send no WAIT command.</param>
-internal readonly record struct RespDialect(RespCompareAndSetMode CompareAndSetMode, int Replicas);
-
 /// <summary>A buffer of encoded commands that have not been sent yet.</summary>
-internal sealed class RespCommands(RespDialect dialect, Dataset data)
+/// <param name="data">The keys and values.</param>
+/// <param name="replicas">The number of replicas to WAIT for after each write, or 0 to send no WAIT command.</param>
+internal sealed class RespCommands(Dataset data, int replicas)
 {
     private byte[] _bytes = new byte[4096];
     private int _count;
@@ -32,41 +19,20 @@ internal sealed class RespCommands(RespDialect dialect, Dataset data)
 
     public void Write(Call call)
     {
-        var value = data.Value(call.Key);
-        switch (call.Kind)
+        if (call.Kind == Kind.Get)
         {
-            case Kind.Get:
-                WriteRaw("*2\r\n$3\r\nGET\r\n"u8);
-                WriteKey(call.Key);
-                return;
-            case Kind.Put:
-                WriteRaw("*3\r\n$3\r\nSET\r\n"u8);
-                WriteKey(call.Key);
-                WriteArgument(value);
-                break;
-            case Kind.CompareAndSet when dialect.CompareAndSetMode == RespCompareAndSetMode.IfEqual:
-                WriteRaw("*5\r\n$3\r\nSET\r\n"u8);
-                WriteKey(call.Key);
-                WriteArgument(value);
-                WriteArgument("IFEQ"u8);
-                WriteArgument(value);
-                break;
-            default:
-                WriteRaw("*6\r\n$4\r\nEVAL\r\n"u8);
-                WriteArgument(
-                    "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('SET', KEYS[1], ARGV[2]) end return false"u8
-                );
-                WriteArgument("1"u8);
-                WriteKey(call.Key);
-                WriteArgument(value);
-                WriteArgument(value);
-                break;
+            WriteRaw("*2\r\n$3\r\nGET\r\n"u8);
+            WriteKey(call.Key);
+            return;
         }
-        if (dialect.Replicas == 0)
+        WriteRaw("*3\r\n$3\r\nSET\r\n"u8);
+        WriteKey(call.Key);
+        WriteArgument(data.Value(call.Key));
+        if (replicas == 0)
             return;
         WriteRaw("*3\r\n$4\r\nWAIT\r\n"u8);
         WriteNumber('$', 1);
-        WriteNumber(dialect.Replicas);
+        WriteNumber(replicas);
         WriteArgument("10000"u8);
     }
 

@@ -15,7 +15,7 @@ internal sealed class RespConnection : IConnection
     private readonly RespLoop _loop;
     private readonly Socket _socket;
     private readonly RespCommands _commands;
-    private readonly RespDialect _dialect;
+    private readonly int _replicas;
     private readonly int _valueBytes;
     private readonly Lock _lock = new();
     private readonly Queue<Call> _inFlight = [];
@@ -29,9 +29,9 @@ internal sealed class RespConnection : IConnection
     private bool _broken;
 
     /// <summary>Takes ownership of a connected socket, for example one that has logged in.</summary>
-    public RespConnection(RespLoop loop, Socket socket, RespDialect dialect, Dataset data)
+    public RespConnection(RespLoop loop, Socket socket, Dataset data, int replicas)
     {
-        (_loop, _dialect, _valueBytes, _commands) = (loop, dialect, data.Bytes, new RespCommands(dialect, data));
+        (_loop, _replicas, _valueBytes, _commands) = (loop, replicas, data.Bytes, new RespCommands(data, replicas));
         _repliesLeft = 0;
         _socket = socket;
         _socket.Blocking = false;
@@ -39,9 +39,6 @@ internal sealed class RespConnection : IConnection
     }
 
     public int Handle => (int)_socket.Handle;
-
-    /// <summary>Gets a value indicating whether the connection has failed or the server has closed it.</summary>
-    public bool IsBroken => Volatile.Read(ref _broken);
 
     /// <summary>Opens a blocking socket to a port of the given host, or of the loopback address if the host is null.</summary>
     public static Socket Connect(int port, IPAddress? host = null)
@@ -136,12 +133,12 @@ internal sealed class RespConnection : IConnection
         var call = _inFlight.Peek();
         if (_repliesLeft == 0)
         {
-            (_repliesLeft, _callSucceeded) = (call.Kind == Kind.Get || _dialect.Replicas == 0 ? 1 : 2, true);
+            (_repliesLeft, _callSucceeded) = (call.Kind == Kind.Get || _replicas == 0 ? 1 : 2, true);
             _callSucceeded &= call.Kind == Kind.Get ? reply.Type == '$' && reply.Number == _valueBytes : reply.Type == '+';
         }
         else
         {
-            _callSucceeded &= reply.Type == ':' && reply.Number >= _dialect.Replicas;
+            _callSucceeded &= reply.Type == ':' && reply.Number >= _replicas;
         }
         if (--_repliesLeft > 0)
             return;

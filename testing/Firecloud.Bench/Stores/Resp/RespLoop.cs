@@ -37,15 +37,16 @@ internal sealed class RespLoop : IDisposable
     }
 
     /// <summary>
-    /// Opens connections that are distributed over the given ports of one host, by default the loopback address.
+    /// Opens connections that are distributed over the given ports of one host, by default the loopback address. Each write
+    /// waits for <paramref name="replicas"/> replicas of a Redis server.
     /// </summary>
     public IReadOnlyList<IConnection> Connect(
         int connections,
         int[] ports,
-        RespDialect dialect,
         Dataset data,
         IPAddress? host = null,
-        User? user = null
+        User? user = null,
+        int replicas = 0
     )
     {
         return [.. Enumerable.Range(0, connections).Select(i => Open(ports[i % ports.Length]))];
@@ -54,7 +55,7 @@ internal sealed class RespLoop : IDisposable
         {
             var socket = RespConnection.Connect(port, host);
             if (user is null || RespConnection.TryLogIn(socket, user))
-                return new RespConnection(this, socket, dialect, data);
+                return new RespConnection(this, socket, data, replicas);
             socket.Dispose();
             throw new IOException($"Port {port} has refused the login of {user.Name}.");
         }
