@@ -2,7 +2,6 @@ using Etcdserverpb;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Stores.Etcd;
-using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Google.Protobuf;
 using Grpc.Core;
@@ -20,13 +19,7 @@ internal sealed class EtcdBulkStore(string directory, BulkOptions options) : Bul
     private static readonly ByteString RangeStart = ByteString.CopyFromUtf8(Prefix);
     private static readonly ByteString RangeEnd = ByteString.CopyFromUtf8(Prefix + '~');
 
-    private readonly EtcdMember[] _members =
-    [
-        .. FreePorts
-            .Tcp(2 * EtcdServers.MemberCount)
-            .Chunk(2)
-            .Select((ports, i) => new EtcdMember(i, $"http://127.0.0.1:{ports[0]}", $"http://127.0.0.1:{ports[1]}")),
-    ];
+    private readonly EtcdMember[] _members = EtcdMember.CreateCluster(EtcdServers.MemberCount);
 
     // The member that was started last, whose data is verified.
     private EtcdMember? _newest;

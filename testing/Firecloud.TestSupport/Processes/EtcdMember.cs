@@ -1,4 +1,5 @@
 using System.Globalization;
+using Firecloud.TestSupport.Clusters;
 
 namespace Firecloud.TestSupport.Processes;
 
@@ -9,6 +10,17 @@ namespace Firecloud.TestSupport.Processes;
 internal sealed record EtcdMember(int Number, string PeerUrl, string ClientUrl)
 {
     public string Name => string.Create(CultureInfo.InvariantCulture, $"m{Number}");
+
+    /// <summary>Creates the members of a cluster on free ports.</summary>
+    /// <param name="count">The number of members.</param>
+    /// <param name="getHost">A function that returns the address of a member, or null for the loopback address.</param>
+    public static EtcdMember[] CreateCluster(int count, Func<int, string>? getHost = null)
+    {
+        var ports = FreePorts.Tcp(2 * count);
+        return [.. Enumerable.Range(0, count).Select(i => new EtcdMember(i, Url(i, ports[i]), Url(i, ports[count + i])))];
+
+        string Url(int member, int port) => $"http://{getHost?.Invoke(member) ?? "127.0.0.1"}:{port}";
+    }
 
     /// <summary>Returns the command-line arguments that start this etcd member.</summary>
     /// <param name="members">All members of the etcd cluster.</param>

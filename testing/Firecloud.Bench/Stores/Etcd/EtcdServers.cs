@@ -1,8 +1,6 @@
-using System.Globalization;
 using dotnet_etcd;
 using Etcdserverpb;
 using Firecloud.Bench.Load;
-using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 using Grpc.Core;
@@ -35,11 +33,7 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
     /// <param name="network">The network in which the members run, or null to use the loopback interface.</param>
     public static async Task<EtcdServers> StartAsync(string directory, DelayedNetwork? network = null)
     {
-        var ports = FreePorts.Tcp(2 * MemberCount);
-        EtcdMember[] members =
-        [
-            .. Enumerable.Range(0, MemberCount).Select(i => new EtcdMember(i, Url(i, ports[i]), Url(i, ports[MemberCount + i]))),
-        ];
+        var members = EtcdMember.CreateCluster(MemberCount, network is null ? null : network.Slot.Address);
         var etcd = new EtcdServers(members);
         try
         {
@@ -57,9 +51,6 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
             await etcd.DisposeAsync();
             throw;
         }
-
-        string Url(int member, int port) =>
-            string.Create(CultureInfo.InvariantCulture, $"http://{network?.Slot.Address(member) ?? "127.0.0.1"}:{port}");
     }
 
     /// <summary>Creates connections that share a few gRPC channels to the leader.</summary>
