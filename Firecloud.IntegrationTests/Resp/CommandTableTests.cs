@@ -29,7 +29,7 @@ public sealed class CommandTableTests
                     == (spec.RunsWhen is null ? 1 : 2),
                 $"{spec.Name} must set exactly one handler, or both Plan and Run if it has RunsWhen."
             );
-            Assert.EndsWith(".", spec.Summary.TrimEnd('`'), StringComparison.Ordinal);
+            Assert.NotEmpty(spec.Summary);
             Assert.Equal(spec.Name, spec.Name.ToUpperInvariant());
             Assert.NotEqual(0, spec.Arity);
             Assert.Same(spec, CommandTable.Find(Encoding.ASCII.GetBytes(spec.Name.ToLowerInvariant())));

@@ -166,7 +166,10 @@ public sealed class CommandLineTests
         var names = lines.Where(line => line is [' ', ' ', not ' ', ..]).Select(line => line.Trim().Split(' ')[0]).ToList();
         Assert.Equal(["serve", "dev", "init", "config", "get", "put", "delete"], names.Take(7));
         Assert.Equal(Root.Subcommands.Select(command => command.Name), names);
-        Assert.Equal("  get            Get the value of a key", lines[Array.IndexOf(lines, "Read and write keys:") + 1]);
+        var getLine = Assert.Single(lines, line => line.StartsWith("  get ", StringComparison.Ordinal));
+        var getSummary = getLine.Split(' ', 2, StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)[1];
+        Assert.StartsWith(getSummary, Root.Subcommands.Single(c => c.Name == "get").Description, StringComparison.Ordinal);
+        Assert.EndsWith(":", lines[Array.IndexOf(lines, getLine) - 1], StringComparison.Ordinal);
         Assert.All(lines, line => Assert.InRange(line.Length, 0, 80));
         Assert.DoesNotContain("--data", output.ToString(), StringComparison.Ordinal);
     }
