@@ -10,7 +10,9 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Coordinator;
 
-/// <summary>Reports the requests of .NET clients to the node's <see cref="LoadMonitor"/>. Each step of a transaction counts.</summary>
+/// <summary>
+/// Reports the requests of .NET clients to the node's <see cref="LoadMonitor"/>. Each step of a transaction counts.
+/// </summary>
 /// <param name="node">The context of the node.</param>
 internal sealed class ClientLoadMeter(NodeContext node)
 {

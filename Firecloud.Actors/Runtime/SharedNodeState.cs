@@ -38,10 +38,14 @@ internal sealed class SharedNodeState(NodeSettings settings, ILoggingAdapter log
     private readonly LogLimiter<int> _warnings = new(intervalMs: 60_000);
     private ulong _clusterId;
 
-    /// <summary>The function that finds the actors of a member by its index. The supervisor sets it before it starts any actor.</summary>
+    /// <summary>
+    /// The function that finds the actors of a member by its index. The supervisor sets it before it starts any actor.
+    /// </summary>
     public volatile Func<Member, int, Peer> ResolvePeer = (_, _) => Peer.Vacant;
 
-    /// <summary>The actors of this node. Until all of them exist, a message to them is lost, as it could be on the network.</summary>
+    /// <summary>
+    /// The actors of this node. Until all of them exist, a message to them is lost, as it could be on the network.
+    /// </summary>
     public volatile Peer LocalPeer = Peer.Vacant;
 
     /// <summary>The strictest size limits of any member.</summary>

@@ -1,19 +1,21 @@
 namespace Firecloud.Common.Runtime;
 
 /// <summary>
-/// Divides the memory of a node among its queues and caches, so that all of them can be full at the same time. Every default limit
-/// that depends on the size of the machine comes from this class. All sizes are in bytes.
+/// Divides the memory of a node among its queues and caches, so that all of them can be full at the same time. Every default
+/// limit that depends on the size of the machine comes from this class. All sizes are in bytes.
 /// </summary>
 /// <remarks>
-/// The uses with a required size come first. The rest is cut into equal parts, and each other use gets a number of parts, up to the
-/// size beyond which it gains nothing.
+/// The uses with a required size come first. The rest is cut into equal parts, and each other use gets a number of parts, up to
+/// the size beyond which it gains nothing.
 /// </remarks>
 internal sealed class MemoryPlan
 {
     /// <summary>The smallest heap with which a node survives a heavy load.</summary>
     public const long MinHeapBytes = 160 * MiB;
 
-    /// <summary>The planned memory of a client connection: its objects, and the buffers that are too small to be charged.</summary>
+    /// <summary>
+    /// The planned memory of a client connection: its objects, and the buffers that are too small to be charged.
+    /// </summary>
     public const int BytesPerConnection = 32 << 10;
 
     private const long MiB = 1 << 20;
@@ -43,9 +45,9 @@ internal sealed class MemoryPlan
         BlockCacheBytes = Math.Max(8 * MiB, (availableBytes - (192 * MiB)) / 8);
         WriteBufferBytes = Math.Clamp(availableBytes / 48, MiB, 32 * MiB);
         RecordBytes = Math.Max(16 * MiB, (availableBytes / 2) - (48 * MiB));
-        CommitBytes = Math.Clamp((availableBytes - (256 * MiB)) / 32, MiB, 16 * MiB);
-        // A commit crosses a link as a log entry and again as the writes of its keys, while the next one waits.
-        LinkBytes = Math.Clamp(availableBytes / 32, 3 * CommitBytes, 64 * MiB);
+        var commitBytes = Math.Clamp((availableBytes - (256 * MiB)) / 32, MiB, 16 * MiB);
+        // A commit crosses a link as one record, and again as the writes of its keys.
+        LinkBytes = Math.Clamp(availableBytes / 32, 2 * commitBytes, 64 * MiB);
         SessionBytes = Math.Min(availableBytes / 10, 256 * MiB);
         // A machine reports slightly less than its nominal memory, so the result is rounded.
         CacheScale = (int)Math.Clamp(Math.Round(availableBytes / (8192.0 * MiB)), 1, MaxCacheScale);
@@ -56,7 +58,9 @@ internal sealed class MemoryPlan
             (TotalBytes - fixedNativeBytes - fixedHeapBytes) / (HeapParts + RedisParts),
             (availableBytes - fixedHeapBytes) / HeapParts
         );
-        // Scripts are charged to the Redis clients. They count twice, because garbage can fill the heap while they run outside it.
+        CommitBytes = Math.Min(commitBytes, RedisBytes / 2);
+        // Scripts are charged to the Redis clients. They count twice, because garbage can fill the heap while they run outside
+        // it.
         NativeBytes = fixedNativeBytes + RedisBytes;
         HeapBytes = Math.Min(availableBytes, Math.Max(MinHeapBytes, TotalBytes - NativeBytes));
         PlannedHeapBytes =
@@ -137,8 +141,8 @@ internal sealed class MemoryPlan
     public long FrameBytes => GetShare(parts: 2, 32 * MiB);
 
     /// <summary>
-    /// Gets the default of <c>advanced.gateway.memory</c>. The listeners have already charged their requests, so the plan counts only
-    /// the half of it that the waiting requests of .NET clients may use.
+    /// Gets the default of <c>advanced.gateway.memory</c>. The listeners have already charged their requests, so the plan counts
+    /// only the half of it that the waiting requests of .NET clients may use.
     /// </summary>
     public long GatewayBytes => GetShare(parts: 12, 128 * MiB);
 
@@ -160,7 +164,9 @@ internal sealed class MemoryPlan
     /// <summary>Gets the size of the cache for the values that scripts are likely to read.</summary>
     public long GuessBytes => GetShare(parts: 0.25, 256 * MiB);
 
-    /// <summary>Lowers an existing limit of the heap to <see cref="HeapBytes"/>, which leaves room for the native memory.</summary>
+    /// <summary>
+    /// Lowers an existing limit of the heap to <see cref="HeapBytes"/>, which leaves room for the native memory.
+    /// </summary>
     /// <remarks>Call this method only in a process that runs nothing but a node.</remarks>
     public void LimitHeap()
     {

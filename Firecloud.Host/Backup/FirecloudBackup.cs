@@ -194,8 +194,8 @@ internal static class FirecloudBackup
     /// Writes all keys of a backup to a running cluster, using ordinary puts. The target cluster may have different members,
     /// votes and shards than the source cluster. The restore first raises the target cluster's epoch. New versions and fencing
     /// tokens are therefore higher than those of the source cluster, including those issued after the backup. See "Fencing tokens
-    /// after data loss" in docs/operations/backups.md for the limits of this guarantee. A cluster that has lost all its stores and
-    /// refuses requests resumes when the restore is complete.
+    /// after data loss" in docs/operations/backups.md for the limits of this guarantee. A cluster that has lost all its stores
+    /// and refuses requests resumes when the restore is complete.
     /// </summary>
     /// <param name="client">A client that is connected to the target cluster.</param>
     /// <param name="file">The path of the backup file. The file is verified before anything is written.</param>

@@ -546,7 +546,8 @@ internal sealed class Proposer
 
     private void OnQuorumLost()
     {
-        // Keeping the ballots would risk partially accepted writes, because the cell may have another owner when the quorum returns.
+        // Keeping the ballots would risk partially accepted writes, because the cell may have another owner when the quorum
+        // returns.
         Context.Cell.StepDown(ReplyStatus.NoQuorum);
         foreach (var read in Calls.PendingReads)
             AbortRead(read, ReplyStatus.NoQuorum);

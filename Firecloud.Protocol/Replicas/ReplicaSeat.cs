@@ -14,8 +14,8 @@ internal sealed class ReplicaSeat(int self, Member member, IRecordStore store, R
     public Member Member { get; private set; } = member;
 
     /// <summary>
-    /// Gets or sets a value indicating whether the replica has voted since it started. A configuration that omits its address then
-    /// means that it was removed, and not that it restarted at a new address.
+    /// Gets or sets a value indicating whether the replica has voted since it started. A configuration that omits its address
+    /// then means that it was removed, and not that it restarted at a new address.
     /// </summary>
     public bool HasVoted { get; set; }
 

@@ -3,8 +3,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Replicas;
 
 /// <summary>
-/// Decides when a replica syncs its store, and what takes effect with each sync. Only one sync runs at a time, and the changes that
-/// are made meanwhile wait for the next one.
+/// Decides when a replica syncs its store, and what takes effect with each sync. Only one sync runs at a time, and the changes
+/// that are made meanwhile wait for the next one.
 /// </summary>
 internal sealed class SyncOrder
 {

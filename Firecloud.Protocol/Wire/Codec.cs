@@ -51,7 +51,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     /// <summary>Encodes a message of one of the types listed in <see cref="MessageTable"/>.</summary>
     /// <param name="message">The message to encode.</param>
     /// <param name="clusterId">The sender's cluster ID, or 0 for clients and for nodes that do not belong to a cluster.</param>
-    /// <returns>The encoded frame, which <see cref="Decode(ReadOnlySpan{byte})"/> can read with the same member and shard counts.</returns>
+    /// <returns>
+    /// The encoded frame, which <see cref="Decode(ReadOnlySpan{byte})"/> can read with the same member and shard counts.
+    /// </returns>
     /// <exception cref="InvariantViolationException">
     /// The message contains an out-of-range value that the decoder would reject.
     /// </exception>

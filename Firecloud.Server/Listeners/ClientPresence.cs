@@ -10,8 +10,8 @@ using Microsoft.AspNetCore.Connections.Features;
 namespace Firecloud.Server.Listeners;
 
 /// <summary>
-/// Tracks when the commands of a TCP connection arrived, and whether its client still waits for them. See "Clients that have left"
-/// in docs/internals/protocol.md. This class is thread-safe, and queries the socket only for commands that were delayed.
+/// Tracks when the commands of a TCP connection arrived, and whether its client still waits for them. See "Clients that have
+/// left" in docs/internals/protocol.md. This class is thread-safe, and queries the socket only for commands that were delayed.
 /// </summary>
 internal sealed class ClientPresence : IRemoteClient
 {

@@ -7,8 +7,8 @@
 //   3. Advance waits until a quorum has promised those ballots, replays the logged writes, and opens the shards.
 //   4. StepDown gives everything up. ShardOwner.ObserveBallot leads there when another coordinator has a higher log ballot.
 //
-// Each shard still has a ballot of its own, because a retried write can require a higher one. Raising it interrupts only the writes
-// of that shard, which then passes through steps 2 and 3 alone.
+// Each shard still has a ballot of its own, because a retried write can require a higher one. Raising it interrupts only the
+// writes of that shard, which then passes through steps 2 and 3 alone.
 using Firecloud.Protocol.Coordinators.Origins;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -65,7 +65,9 @@ internal sealed class CellOwner(ProposerContext context, CommitLog log)
         return shard.IsOwner;
     }
 
-    /// <summary>Takes a shard under a higher ballot, unless it is owned. Without the log ballot, this takes the whole cell.</summary>
+    /// <summary>
+    /// Takes a shard under a higher ballot, unless it is owned. Without the log ballot, this takes the whole cell.
+    /// </summary>
     public void Take(ShardOwner shard)
     {
         if (IsOwner)
@@ -99,7 +101,9 @@ internal sealed class CellOwner(ProposerContext context, CommitLog log)
         _openings.Clear();
     }
 
-    /// <summary>Gives up one shard, for which a higher ballot exists. The shard of the log takes the whole cell with it.</summary>
+    /// <summary>
+    /// Gives up one shard, for which a higher ballot exists. The shard of the log takes the whole cell with it.
+    /// </summary>
     public void Release(ShardOwner shard)
     {
         if (shard == log.Owner)

@@ -56,7 +56,7 @@ internal record Operation
     /// <summary>The approximate memory for the bookkeeping of one key in flight, in bytes.</summary>
     private protected const long OverheadBytes = 500;
 
-    private readonly object? _expectedVersion; // Boxed to save space, because gets and puts do not use it.
+    private readonly RareFields _rare = RareFields.None;
 
     /// <summary>Gets the kind of the operation.</summary>
     public required OperationKind Kind { get; init; }
@@ -90,8 +90,8 @@ internal record Operation
     /// </summary>
     public RecordVersion ExpectedVersion
     {
-        get => _expectedVersion as RecordVersion? ?? default;
-        init => _expectedVersion = value == default ? null : value;
+        get => _rare.ExpectedVersion;
+        init => _rare = value == ExpectedVersion ? _rare : _rare with { ExpectedVersion = value };
     }
 
     /// <summary>Gets the amount that an increment adds.</summary>
@@ -134,10 +134,18 @@ internal record Operation
         IsLease && !ExpiresFromNow && (Kind == OperationKind.Put || Update?.Expiry == ExpiryRule.At);
 
     /// <summary>Gets the duration of the expiration if <see cref="ResumesSlidingExpiry"/> is true, in milliseconds.</summary>
-    public long SlidingMs { get; init; }
+    public long SlidingMs
+    {
+        get => _rare.SlidingMs;
+        init => _rare = _rare with { SlidingMs = value };
+    }
 
     /// <summary>Gets the origin of the value if a put restores it from a backup, and otherwise null.</summary>
-    public RestoredValue? Restore { get; init; }
+    public RestoredValue? Restore
+    {
+        get => _rare.Restore;
+        init => _rare = value == Restore ? _rare : _rare with { Restore = value };
+    }
 
     /// <summary>
     /// Gets a value indicating whether the operation belongs to a bulk job, such as an import, which has lower priority than
@@ -429,6 +437,12 @@ internal record Operation
 
     private static bool ValuesEqual(byte[]? left, byte[]? right) =>
         left is null || right is null ? left is null && right is null : left.AsSpan().SequenceEqual(right);
+
+    // Gets and puts use none of these fields, and share one instance.
+    private sealed record RareFields(RecordVersion ExpectedVersion, long SlidingMs, RestoredValue? Restore)
+    {
+        public static readonly RareFields None = new(default, 0, null);
+    }
 }
 
 /// <summary>The result of evaluating an operation against a record.</summary>

@@ -43,7 +43,9 @@ internal enum UpdateCondition : byte
     /// <summary>The value must be absent or have a digest that differs from <see cref="Operation.Expected"/>.</summary>
     DigestDiffers = 8,
 
-    /// <summary>The key must have no value. If the key is a lock, the caller queues for up to <see cref="Update.WaitMs"/>.</summary>
+    /// <summary>
+    /// The key must have no value. If the key is a lock, the caller queues for up to <see cref="Update.WaitMs"/>.
+    /// </summary>
     AbsentOrWait = 9,
 }
 
