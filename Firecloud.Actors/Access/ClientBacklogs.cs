@@ -6,14 +6,14 @@ using Firecloud.Transport.Remoting;
 namespace Firecloud.Actors.Access;
 
 /// <summary>
-/// Limits the frames of clients that wait to be decoded, because a mailbox is unbounded. Each client secret has a backlog at each
+/// Limits the total size of undecoded client frames, because mailboxes are unbounded. Each client secret has a backlog at each
 /// actor, which must call <see cref="Frame.Release"/> when it has processed a frame. This class is not thread-safe.
 /// </summary>
 /// <param name="limits">The size limits of the node.</param>
 /// <param name="maxBytes">The limit for all backlogs. Above it, only a backlog below its equal share may grow.</param>
 internal sealed class ClientBacklogs(SizeLimits limits, long maxBytes)
 {
-    /// <summary>The limit at every actor but the coordinator, in bytes. It allows for a request of every watcher.</summary>
+    /// <summary>The limit at every actor but the coordinator, in bytes.</summary>
     private const long MaxServiceBytes = 8 << 20;
 
     // The requests that follow the largest commit must not be dropped.

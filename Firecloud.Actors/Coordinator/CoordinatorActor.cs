@@ -103,7 +103,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new ReplyQueue(_fastPath.HasCapacity, SendReplyBatch)
         {
             IsMember = address => _node.Peers.IsMemberAddress(address) || _node.Peers.IsCellAddress(address),
-            MaxClientBytes = node.Settings.Memory.ReplyBytes,
+            // The reply with the largest value must fit, or else it could never wait for its turn.
+            MaxClientBytes = Math.Max(node.Settings.Memory.ReplyBytes, 2L * node.Settings.Limits.MaxValueBytes),
         };
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;

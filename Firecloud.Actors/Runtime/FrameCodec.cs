@@ -52,7 +52,7 @@ internal sealed class FrameCodec(Configuration configuration, SharedNodeState sh
     /// <summary>Decodes a frame. Returns false if the frame is malformed or comes from another cluster or epoch.</summary>
     public bool TryDecode(Frame frame, out object message) => TryDecode(frame, frame.MayBeFromClient, out message);
 
-    /// <summary>Decodes a frame whose sender is known. The frame of a client has a limited number of items.</summary>
+    /// <summary>Decodes a frame. If it comes from a client, the decoder also limits the number of items.</summary>
     public bool TryDecode(Frame frame, bool isFromClient, out object message)
     {
         message = "";

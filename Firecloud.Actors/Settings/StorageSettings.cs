@@ -48,11 +48,12 @@ internal sealed class StorageSettings
         if (directory.AsSpan().ContainsAny('{', '}'))
             throw reader.InvalidSetting("storage.data-dir", directory, "has an unknown placeholder. Use {node} or {address}.");
         MemoryLimitBytes = reader.ReadMemoryLimit("storage.memory-limit", Memory.RecordBytes);
-        if (!IsOnDisk && MemoryLimitBytes >= Memory.HeapBytes)
+        var heapBytes = MemoryPlan.IsHeapLimited ? Memory.HeapBytes : MemoryPlan.AvailableBytes;
+        if (!IsOnDisk && MemoryLimitBytes >= heapBytes)
             throw reader.InvalidSetting(
                 "storage.memory-limit",
                 $"{MemoryLimitBytes / MiB} MiB",
-                $"must be less than the heap limit of {Memory.HeapBytes / MiB} MiB. Use 0, or give the process more memory."
+                $"must be less than the heap limit of {heapBytes / MiB} MiB. Use 0, or give the process more memory."
             );
         Caches = ReadCaches(reader);
         var cacheEntries = reader.ReadStrings("storage.caches").Distinct().Order(StringComparer.Ordinal);

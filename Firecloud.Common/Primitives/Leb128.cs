@@ -28,7 +28,7 @@ internal static class Leb128
     {
         var bytes = source;
         var result = 0UL;
-        // The last byte holds only one bit.
+        // The tenth byte holds only the highest bit of a 64-bit value.
         for (var i = 0; i < bytes.Length && (i < MaxBytes - 1 || bytes[i] <= 1); i++)
         {
             result |= (ulong)(bytes[i] & 0x7F) << (7 * i);

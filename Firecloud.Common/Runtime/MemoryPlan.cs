@@ -5,8 +5,7 @@ namespace Firecloud.Common.Runtime;
 /// limit that depends on the size of the machine comes from this class. All sizes are in bytes.
 /// </summary>
 /// <remarks>
-/// The uses with a required size come first. The rest is cut into equal parts, and each other use gets a number of parts, up to
-/// the size beyond which it gains nothing.
+/// Fixed sizes are reserved first. The rest is divided by weight, and most shares have an upper limit.
 /// </remarks>
 internal sealed class MemoryPlan
 {
@@ -24,10 +23,10 @@ internal sealed class MemoryPlan
     // The objects of an idle node, its tables of fixed size, and the connections that are reserved for logins.
     private const long IdleHeapBytes = 24 * MiB;
 
-    // The links to the other members of a cell of four.
+    // The number of links to plan for, assuming a cell of four members.
     private const int Links = 3;
 
-    private const int HeapParts = 75;
+    private const int HeapParts = 78;
     private const int RedisParts = 12;
     private const int CollectorParts = 10;
     private const int MaxCacheScale = 8;
@@ -40,8 +39,8 @@ internal sealed class MemoryPlan
     public MemoryPlan(long availableBytes, bool isHeapLimited, bool isOnDisk)
     {
         TotalBytes = Math.Max(MinTotalBytes, isHeapLimited ? availableBytes / 3 * 4 : availableBytes);
-        // A small container drops the pages of code that is rarely used.
-        RuntimeBytes = Math.Min(128 * MiB, (56 * MiB) + ((TotalBytes - MinTotalBytes) / 4));
+        // The runtime needs less in a small container, where the kernel evicts rarely used pages of code.
+        RuntimeBytes = Math.Min(160 * MiB, (56 * MiB) + ((TotalBytes - MinTotalBytes) / 8 * 3));
         BlockCacheBytes = Math.Max(8 * MiB, (availableBytes - (192 * MiB)) / 8);
         WriteBufferBytes = Math.Clamp(availableBytes / 48, MiB, 32 * MiB);
         RecordBytes = Math.Max(16 * MiB, (availableBytes / 2) - (48 * MiB));
@@ -59,8 +58,7 @@ internal sealed class MemoryPlan
             (availableBytes - fixedHeapBytes) / HeapParts
         );
         CommitBytes = Math.Min(commitBytes, RedisBytes / 2);
-        // Scripts are charged to the Redis clients. They count twice, because garbage can fill the heap while they run outside
-        // it.
+        // RedisBytes is also reserved outside the heap, because scripts can use that much while the heap is full.
         NativeBytes = fixedNativeBytes + RedisBytes;
         HeapBytes = Math.Min(availableBytes, Math.Max(MinHeapBytes, TotalBytes - NativeBytes));
         PlannedHeapBytes =
@@ -86,10 +84,10 @@ internal sealed class MemoryPlan
     /// <summary>Gets a value indicating whether a container or <c>DOTNET_GCHeapHardLimit</c> limits the heap.</summary>
     public static bool IsHeapLimited { get; } = GC.GetConfigurationVariables().GetValueOrDefault("GCHeapHardLimit") is > 0L;
 
-    /// <summary>Gets the plan of this process with a store on disk.</summary>
+    /// <summary>Gets this process's plan for a store on disk.</summary>
     public static MemoryPlan OnDisk { get; } = new(AvailableBytes, IsHeapLimited, isOnDisk: true);
 
-    /// <summary>Gets the plan of this process with a store in memory.</summary>
+    /// <summary>Gets this process's plan for an in-memory store.</summary>
     public static MemoryPlan InMemory { get; } = new(AvailableBytes, IsHeapLimited, isOnDisk: false);
 
     /// <summary>Gets the size of the container or machine.</summary>
@@ -116,7 +114,7 @@ internal sealed class MemoryPlan
     /// <summary>Gets the default of <c>storage.memory-limit</c>.</summary>
     public long RecordBytes { get; }
 
-    /// <summary>Gets the default of <c>limits.transaction</c>. Each queue admits one commit, even beyond its limit.</summary>
+    /// <summary>Gets the default of <c>limits.transaction</c>. A queue may exceed its own limit by one such commit.</summary>
     public long CommitBytes { get; }
 
     /// <summary>Gets the limit for the send queue of one link.</summary>
@@ -125,11 +123,11 @@ internal sealed class MemoryPlan
     /// <summary>Gets the default of <c>client-buffers</c>, for the transport sessions of .NET clients.</summary>
     public long SessionBytes { get; }
 
-    /// <summary>Gets the factor by which the caches on the heap exceed their sizes on a machine with 8 GiB.</summary>
+    /// <summary>Gets the multiplier for the caches on the heap: 1 for each 8 GiB of memory, from 1 to 8.</summary>
     public int CacheScale { get; }
 
     /// <summary>Gets the memory for the connections of Redis clients.</summary>
-    public long ConnectionBytes => 21 * _partBytes;
+    public long ConnectionBytes => 22 * _partBytes;
 
     /// <summary>Gets the default of <c>resp.memory</c>.</summary>
     public long RedisBytes => GetShare(RedisParts, 256 * MiB);
@@ -153,7 +151,7 @@ internal sealed class MemoryPlan
     public long OwnerBytes => GetShare(parts: 8, 256 * MiB);
 
     /// <summary>Gets the limit for the watches and their undelivered events.</summary>
-    public long WatchBytes => GetShare(parts: 2, 64 * MiB);
+    public long WatchBytes => GetShare(parts: 4, 64 * MiB);
 
     /// <summary>Gets the limit for the published messages that are kept for unresponsive members.</summary>
     public long PublishBytes => GetShare(parts: 2, 16 * MiB);

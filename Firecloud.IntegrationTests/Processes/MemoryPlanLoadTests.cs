@@ -12,7 +12,7 @@ public sealed class MemoryPlanLoadTests(ITestOutputHelper output)
     public Task Nodes_stay_within_their_container_while_every_listener_is_full() => RunAsync(512, isOnDisk: true, seconds: 20);
 
     [Theory, Trait("Category", "Soak"), InlineData(512, true, 300), InlineData(512, false, 60), InlineData(256, true, 60)]
-    public Task Nodes_stay_within_their_container_for_minutes(long containerMiB, bool isOnDisk, int seconds) =>
+    public Task Nodes_stay_within_the_container_limit_under_sustained_load(long containerMiB, bool isOnDisk, int seconds) =>
         RunAsync(containerMiB, isOnDisk, seconds);
 
     private async Task RunAsync(long containerMiB, bool isOnDisk, int seconds)
@@ -39,7 +39,7 @@ public sealed class MemoryPlanLoadTests(ITestOutputHelper output)
         using var stop = new CancellationTokenSource(TimeSpan.FromSeconds(seconds));
         var load = new MixedMemoryLoad(stop.Token);
 
-        // The master has the most work, and another node fills its links.
+        // Load the master, which has the most work, and a second node, whose requests fill the link between them.
         await Task.WhenAll([
             .. respPorts[..2].Select(load.RunRedisAsync),
             .. httpPorts[..2].Select(load.RunHttpAsync),
@@ -48,7 +48,7 @@ public sealed class MemoryPlanLoadTests(ITestOutputHelper output)
 
         output.WriteLine(string.Join(", ", load.Successes.OrderBy(kind => kind.Key)));
         Assert.True(cluster.RunningNodes.Count() == cluster.Count, cluster.Logs);
-        Assert.DoesNotContain("OutOfMemory", cluster.Logs, StringComparison.Ordinal);
+        Assert.False(cluster.Logs.Contains("OutOfMemory", StringComparison.Ordinal), cluster.Logs);
         foreach (var node in cluster.RunningNodes.Select(cluster.Node))
             output.WriteLine($"Peak: {node.PeakResidentBytes >> 20} MiB, and {node.PeakAnonymousBytes >> 20} MiB without files.");
         // The plan of the smallest container relies on the eviction of code pages.

@@ -18,7 +18,7 @@ internal sealed class SyncOrder
     /// <summary>Gets or sets the stored configuration record that waits for the next sync, or null.</summary>
     public ConfigurationRecord? PendingConfiguration { get; set; }
 
-    /// <summary>Gets a value indicating whether this class has a reason of its own for the next sync.</summary>
+    /// <summary>Gets a value indicating whether a sync was requested or a configuration waits for one.</summary>
     public bool HasPendingWork => IsRequested || PendingConfiguration is not null;
 
     public void Start()

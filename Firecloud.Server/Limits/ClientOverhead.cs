@@ -25,7 +25,7 @@ internal static class ClientOverhead
     public static int GetMaxClients(long plannedBytes) =>
         (int)Math.Min(plannedBytes / MemoryPlan.BytesPerConnection, int.MaxValue);
 
-    /// <summary>Returns the maximum number of unauthenticated connections, whose handshakes may use half as much.</summary>
+    /// <summary>Returns the number of unauthenticated connections whose handshakes fit into half of the memory.</summary>
     public static int GetMaxUnauthenticated(long plannedBytes) =>
         (int)Math.Clamp(plannedBytes / 2 / BytesPerLogin, ConnectionQuota.ReservedForLogins, int.MaxValue);
 

@@ -8,7 +8,7 @@ public class MemoryPlanTests
     private const long MiB = 1 << 20;
 
     [Theory, InlineData(true, true), InlineData(true, false), InlineData(false, true), InlineData(false, false)]
-    public void All_limits_together_fit_into_256_MiB_to_16_GiB(bool isContainer, bool isOnDisk)
+    public void Planned_limits_fit_into_memory_at_every_size_from_256_MiB_to_16_GiB(bool isContainer, bool isOnDisk)
     {
         for (var totalBytes = 256 * MiB; totalBytes <= 16_384 * MiB; totalBytes += 4 * MiB)
         {
@@ -22,15 +22,15 @@ public class MemoryPlanTests
     }
 
     [Fact]
-    public void Container_of_the_chart_admits_the_default_number_of_clients() =>
+    public void Default_Helm_container_admits_the_default_number_of_clients() =>
         Assert.InRange(ForContainer(2048).ConnectionBytes / MemoryPlan.BytesPerConnection, 10_000, long.MaxValue);
 
     [Theory, InlineData(256, 1), InlineData(512, 4), InlineData(1024, 16), InlineData(65_536, 16)]
-    public void Largest_commit_follows_the_container(long containerMiB, long commitMiB) =>
+    public void Commit_limit_scales_with_the_container_size(long containerMiB, long commitMiB) =>
         Assert.Equal(commitMiB * MiB, ForContainer(containerMiB).CommitBytes);
 
     [Theory, InlineData(512, 1), InlineData(7900, 1), InlineData(15_800, 2), InlineData(1_000_000, 8)]
-    public void Caches_grow_with_each_8_GiB(long machineMiB, int scale) =>
+    public void Cache_scale_increases_by_one_per_8_GiB_of_memory(long machineMiB, int scale) =>
         Assert.Equal(scale, new MemoryPlan(machineMiB * MiB, isHeapLimited: false, isOnDisk: true).CacheScale);
 
     private static MemoryPlan ForContainer(long mebibytes) => new(mebibytes * MiB / 4 * 3, isHeapLimited: true, isOnDisk: true);

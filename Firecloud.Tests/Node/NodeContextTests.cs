@@ -9,7 +9,7 @@ namespace Firecloud.Tests.Node;
 public sealed class NodeContextTests
 {
     [Fact]
-    public void Actor_that_starts_before_its_siblings_finds_them_later_and_never_waits()
+    public void Peer_lookup_does_not_block_before_the_local_actors_exist()
     {
         var config = ConfigurationFactory.ParseString(
             "firecloud.node = 0\nfirecloud.members = [\"a:1\", \"b:1\"]\nfirecloud.votes = [1, 1]"

@@ -3,8 +3,10 @@
 //
 //   1. TryAdmit decides what a coordinator that is not the owner does with a request. It redirects the request to a better owner,
 //      asks a responsive owner to hand the cell over, or takes the cell at once.
-//   2. Take acquires a ballot for the log and for each shard, and starts to read the log from a quorum.
-//   3. Advance waits until a quorum has promised those ballots, replays the logged writes, and opens the shards.
+//   2. Take acquires a ballot for the log and for each shard, and starts to read the log from a quorum. Each slot that it finds
+//      is written again under the new ballot (see LogSlot.OnLoaded).
+//   3. Advance, which CommitLog.Advance calls after each batch of inputs, waits until a quorum has promised those ballots.
+//      It then starts to replay the logged writes, and opens the shards.
 //   4. StepDown gives everything up. ShardOwner.ObserveBallot leads there when another coordinator has a higher log ballot.
 //
 // Each shard still has a ballot of its own, because a retried write can require a higher one. Raising it interrupts only the
@@ -27,7 +29,7 @@ internal enum ShardState
     /// <summary>The coordinator waits for a quorum to confirm the log ballot, and for the log writes in flight.</summary>
     ConfirmingLog,
 
-    /// <summary>The logged writes are being applied.</summary>
+    /// <summary>The replay of the logged writes starts in this turn, and continues after the shard has opened.</summary>
     Replaying,
 
     /// <summary>The shard executes requests.</summary>
@@ -66,7 +68,7 @@ internal sealed class CellOwner(ProposerContext context, CommitLog log)
     }
 
     /// <summary>
-    /// Takes a shard under a higher ballot, unless it is owned. Without the log ballot, this takes the whole cell.
+    /// Takes a shard unless this coordinator owns it. If it does not own the cell yet, it takes the whole cell.
     /// </summary>
     public void Take(ShardOwner shard)
     {
@@ -125,8 +127,8 @@ internal sealed class CellOwner(ProposerContext context, CommitLog log)
         ConfirmCall? logConfirm = null;
         foreach (var opening in _openings)
         {
-            // The log ballot is confirmed after the shard's ballot. Any later holder of the log then takes a higher ballot for
-            // the shard, and any commit of an earlier holder is in the log or never takes effect.
+            // Confirm the log ballot after the shard's ballot, so that every later owner must outbid this shard ballot. A commit
+            // of an earlier owner is then either in the log or never takes effect.
             if (opening is { Owner.State: ShardState.ConfirmingShard, Confirm.IsDone: true })
             {
                 opening.Owner.Become(ShardState.ConfirmingLog);

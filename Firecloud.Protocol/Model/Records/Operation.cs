@@ -438,7 +438,7 @@ internal record Operation
     private static bool ValuesEqual(byte[]? left, byte[]? right) =>
         left is null || right is null ? left is null && right is null : left.AsSpan().SequenceEqual(right);
 
-    // Gets and puts use none of these fields, and share one instance.
+    // To save memory, the operations that set none of these rarely used fields share one instance.
     private sealed record RareFields(RecordVersion ExpectedVersion, long SlidingMs, RestoredValue? Restore)
     {
         public static readonly RareFields None = new(default, 0, null);

@@ -66,7 +66,7 @@ internal sealed class RespServer : IAsyncDisposable
         {
             Context.Log.Warning(
                 "F304 The Redis protocol server is limited to {MaxClients} clients instead of the configured {ConfiguredMaxClients} (firecloud.resp.max-clients), because of the open-file limit of this process ({OpenFileLimit}) or its available memory ({AvailableBytes} bytes). "
-                    + "Raise the limit (ulimit -n, or LimitNOFILE in systemd), provide 2 GiB of memory for each 10,000 clients, or lower max-clients",
+                    + "Raise the limit (ulimit -n, or LimitNOFILE in systemd), add memory (see docs/operations/sizing.md), or lower max-clients",
                 limits.Clients,
                 settings.MaxClients,
                 OpenFiles.GetLimit(),
