@@ -33,8 +33,63 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
     [Trait("Category", "Soak")]
     public Task Node_serves_another_user_when_every_command_is_abused_heavily() => AbuseEveryCommandAsync(1, 16, 256);
 
+    // With a store in memory, the plan of this heap would refuse an argument of 16 MiB before any command could keep it.
     [Fact]
     public Task Node_serves_another_user_during_memory_and_CPU_exhaustion_attacks() =>
+        WithTargetAsync(new Target { OnDisk = true }, tests => tests.ExhaustMemoryAndCpuAsync());
+
+    [Theory]
+    [InlineData(384)]
+    [InlineData(1536)]
+    public Task Scripts_of_many_users_keep_the_resident_memory_within_the_limits(long heapMiB) =>
+        WithTargetAsync(new Target { HeapBytes = heapMiB << 20 }, tests => tests.FragmentMemoryAsync(heapMiB << 20));
+
+    [Fact]
+    public Task Script_with_colliding_keys_ends_near_its_time_limit() =>
+        WhileServingAsync(async () =>
+        {
+            var node = target.Cluster.Node(0);
+            var secondsBefore = node.CpuSeconds;
+            var response = await AttackAsync(1, EncodeScript(AbusiveScripts.ShiftAmongCollidingKeys));
+            Assert.Contains("max-time", response[0], StringComparison.Ordinal);
+            Assert.InRange(node.CpuSeconds - secondsBefore, 0, 7);
+        });
+
+    // The commands take 30 MB, but the requests for their keys would together exceed the heap, which is about the smallest
+    // whose plan admits this many clients.
+    [Fact]
+    public Task Node_serves_another_user_when_many_connections_send_commands_with_many_keys()
+    {
+        string[] command = ["DEL", .. Enumerable.Range(0, 450).Select(i => $"k{i}")];
+        return WithTargetAsync(new Target { OnDisk = true, HeapBytes = 544 << 20 }, tests =>
+            tests.WhileServingAsync(() => tests.AttackAsync(2500, Encode([command, command, command])))
+        );
+    }
+
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task Node_completes_or_refuses_large_writes_from_2000_connections() =>
+        WithTargetAsync(new Target { HeapBytes = 1536 << 20 }, tests => tests.WriteLargeValuesAsync(connections: 2000));
+
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task Node_serves_another_user_when_the_values_of_a_transaction_exceed_the_heap() =>
+        WithTargetAsync(new Target { OnDisk = true }, tests => tests.UseLargeValuesInTransactionsAsync());
+
+    private async Task WithTargetAsync(Target own, Func<RespAbuseTests, Task> test)
+    {
+        try
+        {
+            await own.InitializeAsync();
+            await test(new RespAbuseTests(own, output));
+        }
+        finally
+        {
+            await own.DisposeAsync();
+        }
+    }
+
+    private Task ExhaustMemoryAndCpuAsync() =>
         WhileServingAsync(async () =>
         {
             // Each of these commands would exhaust the node's heap if every open connection kept its 16 MiB argument in memory.
@@ -71,54 +126,6 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
             Assert.All(puts, response => Assert.Matches("^(\\+OK|-BUSY)", response));
             await AttackAsync(1, Encode(Enumerable.Range(0, 200).Select(i => new[] { "DEL", $"{huge[..1000]}{i}" })));
         });
-
-    [Theory]
-    [InlineData(384)]
-    [InlineData(1536)]
-    public Task Scripts_of_many_users_keep_the_resident_memory_within_the_limits(long heapMiB) =>
-        WithTargetAsync(new Target { HeapBytes = heapMiB << 20 }, tests => tests.FragmentMemoryAsync(heapMiB << 20));
-
-    [Fact]
-    public Task Script_with_colliding_keys_ends_near_its_time_limit() =>
-        WhileServingAsync(async () =>
-        {
-            var node = target.Cluster.Node(0);
-            var secondsBefore = node.CpuSeconds;
-            var response = await AttackAsync(1, EncodeScript(AbusiveScripts.ShiftAmongCollidingKeys));
-            Assert.Contains("max-time", response[0], StringComparison.Ordinal);
-            Assert.InRange(node.CpuSeconds - secondsBefore, 0, 7);
-        });
-
-    // The commands take 30 MB, but the requests for their keys would together exceed the heap.
-    [Fact]
-    public Task Node_serves_another_user_when_many_connections_send_commands_with_many_keys()
-    {
-        string[] command = ["DEL", .. Enumerable.Range(0, 450).Select(i => $"k{i}")];
-        return WhileServingAsync(() => AttackAsync(2500, Encode([command, command, command])));
-    }
-
-    [Fact]
-    [Trait("Category", "Soak")]
-    public Task Node_completes_or_refuses_large_writes_from_2000_connections() =>
-        WithTargetAsync(new Target { HeapBytes = 1536 << 20 }, tests => tests.WriteLargeValuesAsync(connections: 2000));
-
-    [Fact]
-    [Trait("Category", "Soak")]
-    public Task Node_serves_another_user_when_the_values_of_a_transaction_exceed_the_heap() =>
-        WithTargetAsync(new Target { OnDisk = true }, tests => tests.UseLargeValuesInTransactionsAsync());
-
-    private async Task WithTargetAsync(Target own, Func<RespAbuseTests, Task> test)
-    {
-        try
-        {
-            await own.InitializeAsync();
-            await test(new RespAbuseTests(own, output));
-        }
-        finally
-        {
-            await own.DisposeAsync();
-        }
-    }
 
     private Task FragmentMemoryAsync(long heapBytes) =>
         WhileServingAsync(async () =>
