@@ -89,7 +89,7 @@ internal sealed class CellOwner(ProposerContext context, CommitLog log)
     }
 
     /// <summary>
-    /// Gives up the cell. The gateways of the writes in flight are told that those may or may not have been applied.
+    /// Gives up the cell. The writes in flight receive a reply that leaves their outcome open.
     /// </summary>
     /// <param name="unsentStatus">The status for the requests that have written nothing.</param>
     public void StepDown(ReplyStatus unsentStatus = ReplyStatus.Redirect)
