@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using Mono.Cecil;
 using Mono.Cecil.Cil;
 using Xunit;
@@ -74,6 +75,7 @@ public sealed class NullableMemoryTests
     {
         public static ReadOnlyMemory<byte>? Conditional(bool isAbsent, ReadOnlyMemory<byte> value) => isAbsent ? null : value;
 
+        [SuppressMessage("Performance", "CA1517", Justification = "The example needs the conversion of Memory.")]
         public static Memory<byte>? Switch(int kind, Memory<byte> value) =>
             kind switch
             {

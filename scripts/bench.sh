@@ -57,7 +57,7 @@ export FIRECLOUD_COMMIT FIRECLOUD_DLL="$dll"
 if [[ "$1" == watch ]]; then export DOTNET_TieredCompilation=0 DOTNET_ReadyToRun=0; fi
 # Sixteen nodes would recompile for many minutes, so they keep their precompiled code. Their idle threads must not spin.
 if [[ "$1" == cells ]]; then export DOTNET_TieredCompilation=0 DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0; fi
-bench=(dotnet testing/Firecloud.Bench/bin/Release/net10.0/Firecloud.Bench.dll "$@")
+bench=(dotnet testing/Firecloud.Bench/bin/Release/net11.0/Firecloud.Bench.dll "$@")
 mtu=
 if [[ "$1" == cells || "$1" == commits ]]; then mtu=1500; fi
 if [[ " $* " =~ \ --mtu[\ =]([0-9]+)\  ]]; then mtu="${BASH_REMATCH[1]}"; fi

@@ -40,10 +40,10 @@ absolute_path() { if [[ "$1" == /* ]]; then print_line "$1"; else print_line "$P
 
 require_sdk() {
     if ! command -v dotnet > /dev/null; then
-        fail "dotnet is not in PATH. Install the .NET SDK 10: https://dotnet.microsoft.com/download/dotnet/10.0"
+        fail "dotnet is not in PATH. Install the .NET SDK 11: https://dotnet.microsoft.com/download/dotnet/11.0"
     fi
-    if ! (cd / && dotnet --list-sdks) | grep -q '^10\.'; then
-        fail "The .NET SDK 10 is missing. Install it: https://dotnet.microsoft.com/download/dotnet/10.0"
+    if ! (cd / && dotnet --list-sdks) | grep -q '^11\.'; then
+        fail "The .NET SDK 11 is missing. Install it: https://dotnet.microsoft.com/download/dotnet/11.0"
     fi
 }
 
@@ -104,7 +104,9 @@ build_of_commit() {
         # Build outside the repository, so that the current MSBuild settings do not apply and an interrupted build is never cached.
         work_dir="$(mktemp -d)"
         git -C "$root" archive "$commit" | tar -x -C "$work_dir"
-        publish_precompiled "$work_dir/Firecloud.Host" "$work_dir/out" >&2 || true
+        # An earlier release may pin an earlier SDK and runtime, so build and run it with the current ones.
+        rm -f "$work_dir/global.json"
+        RollForward=Major publish_precompiled "$work_dir/Firecloud.Host" "$work_dir/out" >&2 || true
         if [[ ! -f "$work_dir/out/Firecloud.Host.dll" ]]; then
             rm -rf "$work_dir"
             fail "Commit $commit could not be built on this machine."

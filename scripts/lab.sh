@@ -70,4 +70,4 @@ elif [[ "${1:-}" == endurance || "${1:-}" == bottleneck ]]; then
     # The garbage collector keeps its settings, because these runs measure memory or throughput.
     export DOTNET_TieredCompilation="${DOTNET_TieredCompilation:-0}" DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0
 fi
-exec dotnet testing/Firecloud.Lab/bin/Release/net10.0/Firecloud.Lab.dll "$@"
+exec dotnet testing/Firecloud.Lab/bin/Release/net11.0/Firecloud.Lab.dll "$@"

@@ -66,4 +66,4 @@ case "${arguments[*]}" in
     --model-check*|*"--swarm move"*) ;;
     *) export DOTNET_TieredPGO=0 ;;
 esac
-exec dotnet testing/Firecloud.Simulator/bin/Release/net10.0/Firecloud.Simulator.dll "${arguments[@]}"
+exec dotnet testing/Firecloud.Simulator/bin/Release/net11.0/Firecloud.Simulator.dll "${arguments[@]}"

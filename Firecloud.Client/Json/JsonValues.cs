@@ -54,7 +54,7 @@ internal static class JsonValues
     {
         options ??= JsonSerializerOptions.Web;
         options.MakeReadOnly(populateMissingResolver: true);
-        return (JsonTypeInfo<T>)options.GetTypeInfo(typeof(T));
+        return options.GetTypeInfo<T>();
     }
 
     // Detects a task or an entry that was passed in place of the value it wraps. Such a wrapper serializes without an error, but
@@ -71,7 +71,7 @@ internal static class JsonValues
     // Hand-built metadata has no resolver that could recreate it with other options, so it is returned unchanged.
     private static JsonTypeInfo<T> RejectUnknownProperties<T>(JsonTypeInfo<T> type) =>
         type.Options.IsReadOnly && type.Options.TryGetTypeInfo(typeof(T), out var resolved) && resolved == type
-            ? (JsonTypeInfo<T>)UpdateOptions.GetOrAdd(type.Options, CreateUpdateOptions).GetTypeInfo(typeof(T))
+            ? UpdateOptions.GetOrAdd(type.Options, CreateUpdateOptions).GetTypeInfo<T>()
             : type;
 
     private static JsonSerializerOptions CreateUpdateOptions(JsonSerializerOptions options)

@@ -82,12 +82,12 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
     private async Task BuildAndRunAsync(params string[] packOptions)
     {
         _registry = ServerProcess.Start(Command.Program("docker-registry", "serve", Path.Combine(_directory, "registry.yml")));
-        await RunAndAssertSuccessAsync(Path.Combine(ScriptDirectory, "base-image.sh"), $"{Registry}/dotnet:10.0");
+        await RunAndAssertSuccessAsync(Path.Combine(ScriptDirectory, "base-image.sh"), $"{Registry}/dotnet:11.0");
         await DotnetSdk.PackAsync(
             "images",
             _directory,
             [
-                $"-p:ContainerBaseImage={Registry}/dotnet:10.0",
+                $"-p:ContainerBaseImage={Registry}/dotnet:11.0",
                 $"-p:ContainerRepository={Project}",
                 "-p:ContainerImageTag=test",
                 .. packOptions,

@@ -38,7 +38,7 @@ public sealed class NativeAotTests(SharedCluster shared) : IClassFixture<SharedC
     private static readonly string Project = $"""
         <Project Sdk="Microsoft.NET.Sdk.Web">
           <PropertyGroup>
-            <TargetFramework>net10.0</TargetFramework>
+            <TargetFramework>net11.0</TargetFramework>
             <ImplicitUsings>enable</ImplicitUsings>
             <InvariantGlobalization>true</InvariantGlobalization>
             <PublishAot>true</PublishAot>

@@ -114,9 +114,9 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
         var tools = Directory.CreateDirectory(Path.Combine(_directory, "tools")).FullName;
         foreach (var tool in new[] { "sh", "grep" })
             File.CreateSymbolicLink(Path.Combine(tools, tool), Command.Find(tool)!);
-        Assert.Contains("The .NET SDK 10 is missing.", (await RunMakeWithPathAsync(tools)).Errors, StringComparison.Ordinal);
+        Assert.Contains("The .NET SDK 11 is missing.", (await RunMakeWithPathAsync(tools)).Errors, StringComparison.Ordinal);
 
-        await File.WriteAllTextAsync(Path.Combine(tools, "dotnet"), "#!/bin/sh\necho '10.0.100 [there]'\n");
+        await File.WriteAllTextAsync(Path.Combine(tools, "dotnet"), "#!/bin/sh\necho '11.0.100 [there]'\n");
         await Command.RunAsync(Command.Program("chmod", "+x", Path.Combine(tools, "dotnet")));
         Assert.Contains("A C compiler is missing", (await RunMakeWithPathAsync(tools)).Errors, StringComparison.Ordinal);
     }

@@ -16,7 +16,7 @@ public sealed class ReleaseCheckTests : IDisposable
         stub() { printf '#!/usr/bin/env bash\n%s\n' "$2" > "$1"; chmod +x "$1"; }
         check='name="${0##*/}"; echo $name $1 >> calls; echo "output of $name"; [[ ! -f hooks/$name ]] || source hooks/$name'
         for file in .ci/run scripts/{lab,upgrade-test,platform-test}.sh; do stub "$file" "$check"; done
-        stub bin/dotnet '[[ $1 != --list-sdks ]] || exec echo 10.0.100; '"$check"
+        stub bin/dotnet '[[ $1 != --list-sdks ]] || exec echo 11.0.100; '"$check"
         stub bin/dpkg '[[ ! -f hooks/no-$2 ]]'
         stub bin/id 'echo 0'
         stub bin/micromamba true

@@ -162,7 +162,7 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
         var ready = _cluster.UntilReadyAsync();
         do
         {
-            await Task.WhenAny(ready, Task.Delay(100));
+            await ready.EndsWithinAsync(TimeSpan.FromMilliseconds(100));
             var error = Array.Find(_cluster.Logs.Split('\n'), line =>
                 line.Contains("supports protocol version", StringComparison.Ordinal)
                 || line.Contains("has storage format", StringComparison.Ordinal)

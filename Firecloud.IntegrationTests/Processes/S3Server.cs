@@ -1,4 +1,3 @@
-using System.Net.Http.Json;
 using System.Text.Json.Nodes;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;

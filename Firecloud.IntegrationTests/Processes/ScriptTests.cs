@@ -124,7 +124,7 @@ public sealed class ScriptTests : IAsyncLifetime
         // Throttle the server for longer than the launch timeout, but for at most 5 s, so that the status command that the script
         // runs does not time out.
         await using (ProcessThrottle.StartRandomPauses(await WaitForServerProcessAsync(launch)))
-            await Task.WhenAny(launch, Task.Delay(TimeSpan.FromSeconds(5)));
+            await launch.EndsWithinAsync(TimeSpan.FromSeconds(5));
         AssertOutput(0, "The server is running", await launch);
     }
 

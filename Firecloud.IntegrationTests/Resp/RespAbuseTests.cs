@@ -333,7 +333,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         var (attacking, latencies) = (Task.Run(attack), new List<double>());
         try
         {
-            for (var i = 0; !attacking.IsCompleted; i++, await Task.WhenAny(attacking, Task.Delay(10)))
+            for (var i = 0; !attacking.IsCompleted; i++, await attacking.EndsWithinAsync(TimeSpan.FromMilliseconds(10)))
             {
                 var clock = Stopwatch.StartNew();
                 Assert.Equal(["+OK", $"\"{i}\""], await other.PipelineAsync(["SET", "other", $"{i}"], ["GET", "other"]));

@@ -1,6 +1,5 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
-using System.Text.Json.Serialization.Metadata;
 using CsCheck;
 using Firecloud.Client;
 using Xunit;
@@ -87,7 +86,7 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
         async Task CheckAsync(Cart cart, JsonSerializerOptions writer, JsonSerializerOptions reader)
         {
             var json = JsonSerializer.Serialize(cart, writer);
-            await _client.PutJsonAsync(_key, cart, (JsonTypeInfo<Cart>)writer.GetTypeInfo(typeof(Cart)));
+            await _client.PutJsonAsync(_key, cart, writer.GetTypeInfo<Cart>());
             Assert.Equal(json, (await _client.GetAsync(_key))!.Text);
 
             var read = await _client.GetJsonAsync<Cart>(_key, reader);

@@ -99,7 +99,7 @@ public sealed class PageCollectionTests(ITestOutputHelper output)
         var traffic = Task.WhenAll(
             Enumerable.Range(0, 32).Select(_ => PushAndPopAsync(() => clock.Elapsed.TotalSeconds < seconds))
         );
-        while (await Task.WhenAny(traffic, Task.Delay(100)) != traffic)
+        while (!await traffic.EndsWithinAsync(TimeSpan.FromMilliseconds(100)))
             peak = Math.Max(peak, Cluster.Node(0).Counters.GarbagePages);
         var (pops, live) = ((await traffic).Sum(), await CountLivePagesAsync("q"));
         clock.Restart();

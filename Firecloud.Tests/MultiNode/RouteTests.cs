@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;
@@ -61,7 +62,7 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
             var results = await Task.WhenAll(LiveNodes.Select(SendRandomRequestAsync));
             _maxLatencyMs = Math.Max(_maxLatencyMs, clock.ElapsedMilliseconds);
             Assert.All(results, result => Assert.True(result.Kind == ResultKind.Done, $"{result.Kind}: {result.Message}"));
-            await Task.WhenAny(change, Task.Delay(10));
+            await change.EndsWithinAsync(TimeSpan.FromMilliseconds(10));
         }
         await change;
     }

@@ -2,7 +2,6 @@
 // lack of a quorum.
 using System.Net;
 using System.Net.Http.Headers;
-using System.Net.Http.Json;
 using System.Net.Sockets;
 using System.Text;
 using Firecloud.Actors.Settings;

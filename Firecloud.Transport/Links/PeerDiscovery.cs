@@ -101,11 +101,8 @@ internal sealed class PeerDiscovery(UdpNode node)
             var secret = secrets?[round % secrets.Count];
             foreach (var target in query.Targets)
                 node.Handshakes.Send(DatagramKind.Hello, hello, secret, target.ToEndPoint().Serialize(), target);
-            await Task.WhenAny(
-                    response,
-                    Task.Delay(TimeSpan.FromMicroseconds(SessionSettings.InitialProbeUs), node.Workers.Timers)
-                )
-                .ConfigureAwait(false);
+            Task wait = response.WaitAsync(TimeSpan.FromMicroseconds(SessionSettings.InitialProbeUs), node.Workers.Timers);
+            await wait.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
         _queries.TryRemove(hello.Nonce, out _);
         return response.IsCompleted ? await response.ConfigureAwait(false) : null;

@@ -32,8 +32,11 @@ internal static class ClosedPortDetector
             await socket.SendAsync(ReadOnlyMemory<byte>.Empty);
             if (!socket.ReceiveAsync(receive))
                 return IsRefusal(receive.SocketError);
-            return await Task.WhenAny(received.Task, Task.Delay(ResponseTimeout)) == received.Task
-                && IsRefusal(await received.Task);
+            return IsRefusal(await received.Task.WaitAsync(ResponseTimeout));
+        }
+        catch (TimeoutException)
+        {
+            return false;
         }
         catch (SocketException e)
         {

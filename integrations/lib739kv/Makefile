@@ -1,4 +1,4 @@
-# Builds lib739kv.so in this directory. Requires the .NET SDK 10, gcc or clang, and access to NuGet for the Native AOT compiler.
+# Builds lib739kv.so in this directory. Requires the .NET SDK 11, gcc or clang, and access to NuGet for the Native AOT compiler.
 export DOTNET_NOLOGO := 1
 export DOTNET_CLI_TELEMETRY_OPTOUT := 1
 export MSBUILDDISABLENODEREUSE := 1
@@ -6,8 +6,8 @@ export MSBUILDDISABLENODEREUSE := 1
 sources := $(wildcard *.cs) lib739kv.csproj $(wildcard ../../*.props) ../../global.json
 
 lib739kv.so: $(sources)
-	@command -v dotnet > /dev/null && dotnet --list-sdks | grep -q '^10\.' || { \
-		echo "The .NET SDK 10 is missing. Install it: https://dotnet.microsoft.com/download/dotnet/10.0" >&2; exit 1; }
+	@command -v dotnet > /dev/null && dotnet --list-sdks | grep -q '^11\.' || { \
+		echo "The .NET SDK 11 is missing. Install it: https://dotnet.microsoft.com/download/dotnet/11.0" >&2; exit 1; }
 	@cc="$$(command -v clang || command -v gcc)" || { \
 		echo "A C compiler is missing, but is required to link the library. On Debian, install gcc and libc6-dev." >&2; exit 1; }; \
 	echo 'int main(void) { return 0; }' | "$$cc" -x c - -o /dev/null || { \

@@ -322,7 +322,8 @@ internal static partial class MigrationCommands
     {
         var (intact, total) = await FirecloudLines.SalvageAsync(client, key, output, stop);
         await Console.Error.WriteLineAsync(
-            $"Salvaged {Printer.FormatCount(intact, "element")} and omitted {Printer.FormatCount(total - intact, "element")}."
+            $"Salvaged {Printer.FormatCount(intact, "element")} and omitted {Printer.FormatCount(total - intact, "element")}.",
+            CancellationToken.None
         );
         return 1;
     }

@@ -83,7 +83,7 @@ internal static class ScanCommand
                 Printer.PrintRow(json, null, entry.Key.Bytes, withValues ? ResultConverter.ToEntry(entry.ToResult()) : null);
         }
         if (range.FormatCursor(remaining) is { } cursor)
-            await Console.Error.WriteLineAsync($"cursor: {cursor}");
+            await Console.Error.WriteLineAsync($"cursor: {cursor}", CancellationToken.None);
         return isCount ? Printer.PrintResult(json, ExitCodes.Success, $"{count}", ("keys", count)) : ExitCodes.Success;
     }
 

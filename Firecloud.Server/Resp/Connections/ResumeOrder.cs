@@ -62,7 +62,8 @@ internal sealed class ResumeOrder
         {
             running.Add(turn.Completed.Task);
             turn.Start.SetResult();
-            await Task.WhenAny(turn.Submitted.Task, Task.Delay(Step), deadline);
+            Task submitted = Task.WhenAny(turn.Submitted.Task, deadline).WaitAsync(Step);
+            await submitted.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
         await Task.WhenAny(Task.WhenAll(running), deadline);
         lock (_lock)

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Runner;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Bulk;
@@ -177,7 +178,7 @@ internal abstract class BulkStore(string directory, BulkOptions options) : IAsyn
                 RecordMemory(sample);
                 if (countDone is not null && !countsAtRest && halfway.Seconds == 0 && clock.Elapsed >= limit / 2)
                     halfway = (clock.Elapsed.TotalSeconds, await countDone());
-            } while (await Task.WhenAny(operation, Task.Delay(PollInterval)) != operation && clock.Elapsed < limit);
+            } while (!await operation.EndsWithinAsync(PollInterval) && clock.Elapsed < limit);
             (seconds, sample.IsPartial) = (clock.Elapsed.TotalSeconds, !operation.IsCompleted);
         }
         finally

@@ -230,7 +230,7 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
         var history = new List<(double Seconds, long Written, long Stored, double StoredSeconds, double Disk)>();
         using var stop = new CancellationTokenSource(Options.TtlDuration);
         var writing = writer.WriteAsync(puts, stop.Token);
-        while (await Task.WhenAny(writing, Task.Delay(TimeSpan.FromSeconds(1))) != writing)
+        while (!await writing.EndsWithinAsync(TimeSpan.FromSeconds(1)))
         {
             RecordMemory(sample);
             var stored = (await CountRecordsOfCellAsync(0)).Max();

@@ -48,7 +48,7 @@ internal static class SuiteCommand
                 }
                 catch (SetupException e)
                 {
-                    await Console.Error.WriteLineAsync(e.Message);
+                    await Console.Error.WriteLineAsync(e.Message, CancellationToken.None);
                     return CannotRun;
                 }
             }
