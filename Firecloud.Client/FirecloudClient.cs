@@ -345,6 +345,12 @@ public sealed class FirecloudClient : IFirecloudClient
         ConditionalTransactions.SnapshotAsync(Operations, keys, cancellationToken);
 
     /// <inheritdoc/>
+    public Task<IReadOnlyList<KeyValuePair<StoreKey, Entry>>> SnapshotAsync(
+        KeyRange range,
+        CancellationToken cancellationToken = default
+    ) => FirecloudScans.SnapshotAsync(Operations, range, cancellationToken);
+
+    /// <inheritdoc/>
     public Task<IReadOnlyList<Entry?>> GetManyAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default) =>
         Batches.GetAsync(Operations, keys, cancellationToken);
 

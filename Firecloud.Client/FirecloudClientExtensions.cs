@@ -1,5 +1,6 @@
 using System.ComponentModel;
 using System.Runtime.CompilerServices;
+using Firecloud.Client.Ranges;
 using Firecloud.Client.Transactions;
 
 namespace Firecloud.Client;
@@ -140,14 +141,21 @@ public static class FirecloudClientExtensions
         CancellationToken cancellationToken = default
     ) => client.EntriesAsync(KeyRange.Prefix(prefix), null, cancellationToken);
 
-    /// <summary>Counts the keys of a range by listing them without their values.</summary>
+    /// <summary>Counts the keys of a range at one instant. The node counts them, so no keys are transferred.</summary>
+    /// <remarks>
+    /// A range that exceeds the limits of a snapshot, which allow for at least a million keys, is counted in several parts. An
+    /// implementation other than <see cref="FirecloudClient"/> counts the result of <see cref="IFirecloudClient.KeysAsync"/>.
+    /// </remarks>
     /// <param name="client">The client that executes the operation.</param>
     /// <param name="range">The keys to count.</param>
     /// <param name="cancellationToken">A token that cancels the scan.</param>
-    /// <inheritdoc cref="IFirecloudClient.KeysAsync" path="/remarks|/exception"/>
+    /// <inheritdoc cref="IFirecloudClient.KeysAsync" path="/exception"/>
     public static Task<long> CountAsync(
         this IFirecloudClient client,
         KeyRange range,
         CancellationToken cancellationToken = default
-    ) => client.KeysAsync(range, null, cancellationToken).LongCountAsync(cancellationToken).AsTask();
+    ) =>
+        client is FirecloudClient own
+            ? FirecloudScans.CountAsync(own.Operations, range, cancellationToken)
+            : client.KeysAsync(range, null, cancellationToken).LongCountAsync(cancellationToken).AsTask();
 }

@@ -10,7 +10,7 @@ public static class FirecloudConversionExtensions
         CancellationToken cancellationToken = default
     ) => client.GetManyAsync(keys.Select(StoreKey.FromString), cancellationToken);
 
-    /// <inheritdoc cref="IFirecloudClient.SnapshotAsync"/>
+    /// <inheritdoc cref="IFirecloudClient.SnapshotAsync(IEnumerable{StoreKey}, CancellationToken)"/>
     public static Task<IReadOnlyList<Entry?>> SnapshotAsync(
         this IFirecloudClient client,
         IEnumerable<string> keys,
@@ -47,7 +47,7 @@ public static class FirecloudConversionExtensions
         CancellationToken cancellationToken = default
     ) => client.GetManyAsync(keys.Select(StoreKey.FromByteArray), cancellationToken);
 
-    /// <inheritdoc cref="IFirecloudClient.SnapshotAsync"/>
+    /// <inheritdoc cref="IFirecloudClient.SnapshotAsync(IEnumerable{StoreKey}, CancellationToken)"/>
     public static Task<IReadOnlyList<Entry?>> SnapshotAsync(
         this IFirecloudClient client,
         IEnumerable<byte[]> keys,

@@ -252,7 +252,20 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <inheritdoc cref="GetAsync" path="/exception"/>
     Task<IReadOnlyList<Entry?>> SnapshotAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default);
 
-    /// <summary>Reads several keys independently of each other. Use <see cref="SnapshotAsync"/> for a consistent state.</summary>
+    /// <summary>Reads all keys of a range, and their values, at one instant.</summary>
+    /// <remarks>
+    /// The call may take six times the operation timeout. It is refused if the range exceeds the node's limit for a snapshot,
+    /// which is 32 MiB on a node with 2 GiB of memory. Each key counts as 128 bytes more than its size.
+    /// </remarks>
+    /// <param name="range">The keys to read, and the direction.</param>
+    /// <param name="cancellationToken">A token that cancels the read.</param>
+    /// <inheritdoc cref="KeysAsync" path="/exception"/>
+    Task<IReadOnlyList<KeyValuePair<StoreKey, Entry>>> SnapshotAsync(
+        KeyRange range,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>Reads several keys independently of each other. Use <c>SnapshotAsync</c> for a consistent state.</summary>
     /// <param name="keys">The keys to read. Duplicate keys are allowed.</param>
     /// <param name="cancellationToken">A token that cancels the operation.</param>
     /// <returns>One entry per key, in the order of the input. An entry is null if its key does not exist.</returns>
@@ -367,9 +380,10 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
 
     /// <summary>Lists the keys of a range in byte order. The cost depends on the range, not on the size of the store.</summary>
     /// <remarks>
-    /// Each key is read linearizably, but a scan is not a snapshot. A key that exists for the entire scan is returned exactly
-    /// once, and a key that does not exist at any time during the scan is never returned. A key that is created or deleted during
-    /// the scan may or may not be returned. The keys are read in pages, and the operation timeout applies to each page.
+    /// The keys are read in pages, and the operation timeout applies to each page. Each page is a snapshot, but a scan of several
+    /// pages is not: a key that exists for the entire scan is returned exactly once, and a key that is created or deleted during
+    /// the scan may or may not be returned. Use <see cref="SnapshotAsync(KeyRange, CancellationToken)"/> to read a range at one
+    /// instant.
     /// </remarks>
     /// <param name="range">The keys to read, and the direction.</param>
     /// <param name="limit">The maximum number of keys to return, or null to return all keys of the range.</param>

@@ -6,6 +6,7 @@
 //   CellRangeRequest        RangeActor of another cell  RangeSliceRequest to replicas
 //   RangeSlice               the replicas                the response, or PendingRequest for the keys that need a get
 //   GetCompleted            the local coordinator       the response
+//   PhaseCompleted          the local coordinator       the next step of a snapshot, or the response
 //   CellRangeResponse       RangeActor of another cell  the response
 //   MembershipViewChanged   NodeActor                   the requests that must go to other members
 //   ConfigurationInstalled  NodeActor                   as for MembershipViewChanged
@@ -28,6 +29,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Services;
@@ -45,8 +47,8 @@ internal sealed record LocalRangeRequest(RangeRequest Request, RangeScope Scope,
 }
 
 /// <summary>
-/// Serves the range reads of this node's clients and of other cells by hosting <see cref="RangeReader"/> and
-/// <see cref="CrossCellReader"/>.
+/// Serves the range reads of this node's clients and of other cells by hosting <see cref="RangeReader"/>,
+/// <see cref="CrossCellReader"/> and <see cref="SnapshotReader"/>.
 /// </summary>
 internal sealed class RangeActor : UntypedActor, IWithTimers
 {
@@ -56,6 +58,8 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     private readonly AuditWriter _deletions = new(Logging.GetLogger(Context.System, "clients"), "requests", time: null);
     private readonly RangeReader _reader;
     private readonly CrossCellReader _cells;
+    private readonly SnapshotReader _snapshots;
+    private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
     private readonly RemoteActors _otherNodes = new(
         Context.System,
         Context.System.Name,
@@ -73,6 +77,12 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         _reader = new RangeReader(node.Configuration, node.Self, node.Settings.Limits.MaxKeyBytes, graceMs, Random.Shared);
         _otherCells = CellView.CreateInitial(node.Configuration.Placement);
         _cells = new CrossCellReader(_reader, () => _otherCells, graceMs, Random.Shared);
+        _snapshots = new SnapshotReader(
+            _reader,
+            () => _otherCells.Placement.Map,
+            node.Settings.Memory.SnapshotBytes,
+            Random.Shared
+        );
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -88,7 +98,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
                 _reader.OnCellRequest(request, new ReplyTarget(local), local.Flow, now);
                 break;
             case LocalRangeRequest local:
-                _reader.OnRequest(local.Request, local.Scope, new ReplyTarget(local), local.Flow, now);
+                Start(local.Request, local.Scope, new ReplyTarget(local), local.Flow, now);
                 break;
             case RangeSlice slice:
                 _reader.OnSlice(slice, now, _node.Shared.ClusterTime.EarliestMs);
@@ -99,6 +109,9 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
                 break;
             case GetCompleted completed:
                 _reader.OnGetCompleted(completed.Get, completed.Result, now);
+                break;
+            case PhaseCompleted completed:
+                _snapshots.OnCompleted(completed.Token);
                 break;
             case MembershipViewChanged view:
                 if (view.Epoch == _node.Configuration.Epoch)
@@ -115,12 +128,14 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
                 _isTicking = false;
                 _reader.OnTick(now, _node.Shared.ClusterTime.EarliestMs);
                 _cells.OnTick(now);
+                _snapshots.OnTick(now);
                 break;
             default:
                 Unhandled(message);
                 return;
         }
-        _cells.Poll(now);
+        do _cells.Poll(now);
+        while (_snapshots.Poll(now));
         SendOutput();
     }
 
@@ -150,6 +165,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         // A backup reads the statistics of some shards to find the cells that are unavailable.
         var needsBackupRights = request.WithStatistics || !request.MissingShards.IsEmpty;
         var needsAdmin = request.ReadsReservedKeys || (needsBackupRights && !caller.Principal.MayBackUp);
+        var needsWriter = request.IsDeletionNotice || request.Transaction is { HoldsRange: true };
         var scope =
             request.ReadsReservedKeys ? RangeScope.Reserved
             : request.InAllDatabases ? RangeScope.ForAllDatabases(caller.Principal.Prefixes)
@@ -157,16 +173,37 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         var error =
             request.InLeafOrder ? "Clients cannot read in leaf order. Read in key order instead."
             : needsAdmin ? caller.GetDenial(AccessLevel.Admin)
-            : request.IsDeletionNotice ? caller.GetDenial(AccessLevel.Write) ?? caller.GetDenial(request.Interval, scope)
-            : caller.GetDenial(request.Interval, scope);
+            : (needsWriter ? caller.GetDenial(AccessLevel.Write) : null)
+                ?? request
+                    .GetAll()
+                    .Select(each => caller.GetDenial(each.Interval, scope))
+                    .FirstOrDefault(denial => denial is not null);
         if (error is not null)
         {
             _denials.Log(_node, caller, GetAuditName(request), DatabaseKeys.TrimPrefix(request.Interval.Start));
             _reader.Responses.Add((replyTo, RangeResponse.Refused(OperationResult.Refused(RefusalCode.PermissionDenied, error))));
         }
         else if (!request.IsDeletionNotice || TryAuditDeletion(request, caller))
-            _reader.OnRequest(request, scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
+            Start(request, scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
     }
+
+    private void Start(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long now)
+    {
+        if (request.NeedsSnapshot && DoAllNodesTakeSnapshots())
+            _snapshots.OnRequest(request, scope, replyTo, flow, now);
+        else if (request.Extent == RangeExtent.Whole)
+            _reader.Responses.Add((replyTo, RangeResponse.Refused(RangeResponse.NeedsUpgrade)));
+        else
+            _reader.OnRequest(request with { Extent = RangeExtent.Keys, Others = [] }, scope, replyTo, flow, now);
+    }
+
+    private bool DoAllNodesTakeSnapshots() =>
+        _peers.DoMembersSupport(RangeRequest.SnapshotVersion)
+        && !_otherCells
+            .Placement.OtherCells.SelectMany(cell => cell.Members)
+            .Any(member =>
+                _peers.Find(_otherNodes.Get(member.Host, member.Port).Path.Address)?.Version < RangeRequest.SnapshotVersion
+            );
 
     // The notice is dropped while the audit log has a backlog, so that a client cannot displace other audit entries.
     private bool TryAuditDeletion(RangeRequest notice, Caller caller)
@@ -192,22 +229,14 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         foreach (var (member, request) in _reader.SliceRequests)
             _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Codec.Encode(request), Self);
         _reader.SliceRequests.Clear();
-        if (_reader.Gets.Count > 0)
-        {
-            var self = Self;
-            PendingRequest[] gets =
-            [
-                .. _reader.Gets.Select(get => new PendingGet(get, self) { IsInternal = true, Flow = get.Read.Flow }),
-            ];
-            _node.Peers[_node.Self].Coordinator.Tell(gets, Self);
-            _reader.Gets.Clear();
-        }
+        if (_reader.Gets.Count > 0 || _snapshots.Phases.Count > 0)
+            SubmitRequests();
         foreach (var (replyTo, response) in _reader.Responses)
         {
             if (replyTo.GetAddress<object>() is LocalRangeRequest local)
                 local.Completion.SetResult(response);
             else
-                _node.Codec.EncodeToSend(response).SendTo(_fastPath.Wrap(replyTo.GetAddress<IActorRef>()), Self);
+                SendToClient(replyTo.GetAddress<IActorRef>(), response);
         }
         _reader.Responses.Clear();
         foreach (var (replyTo, response) in _reader.CellResponses)
@@ -219,15 +248,46 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         }
         _reader.CellResponses.Clear();
         foreach (var (member, request) in _cells.Requests)
-            _otherNodes.Get(member.Host, member.Port).Tell(_node.Codec.EncodeWithoutClusterId(request), Self);
+        {
+            var other = _otherNodes.Get(member.Host, member.Port);
+            // Only a marked read needs its options in another cell, and it starts only if all nodes understand them.
+            var isMarked = request.Request.Extent == RangeExtent.MarkedKeys;
+            var sent = isMarked ? request : request with { Request = request.Request with { Extent = RangeExtent.Page } };
+            other.Tell(_node.Codec.EncodeWithoutClusterId(sent), Self);
+        }
         _cells.Requests.Clear();
-        if (_isTicking || (_reader.IsIdle && _cells.IsIdle))
+        if (_isTicking || (_reader.IsIdle && _cells.IsIdle && _snapshots.IsIdle))
             return;
         _isTicking = true;
         Timers.StartSingleTimer(Tick.Instance, Tick.Instance, TimeSpan.FromMilliseconds(TickMs));
     }
 
-    private sealed class PendingGet(RangeGet get, IActorRef actor) : PendingRequest(get.Key, RangeRead.KeyRead, get.TimeoutMs)
+    private void SendToClient(IActorRef client, RangeResponse response) =>
+        _node.Codec.EncodeToSend(response, _peers.GetVersion(client)).SendTo(_fastPath.Wrap(client), Self);
+
+    private void SubmitRequests()
+    {
+        var self = Self;
+        List<PendingRequest> requests =
+        [
+            .. _reader.Gets.Select(get => new PendingGet(get, self) { IsInternal = true, Flow = get.Read.Flow }),
+        ];
+        foreach (var (phase, flow, token) in _snapshots.Phases)
+        {
+            phase.Start(requests.Add, flow, () =>
+            {
+                if (token is not null)
+                    self.Tell(new PhaseCompleted(token), ActorRefs.NoSender);
+            });
+        }
+        _node.Peers[_node.Self].Coordinator.Tell(requests, Self);
+        _reader.Gets.Clear();
+        _snapshots.Phases.Clear();
+    }
+
+    private sealed record PhaseCompleted(object Token);
+
+    private sealed class PendingGet(RangeGet get, IActorRef actor) : PendingRequest(get.Key, get.Read.KeyRead, get.TimeoutMs)
     {
         public override void Complete(in OperationResult result) => actor.Tell(new GetCompleted(get, result), ActorRefs.NoSender);
     }

@@ -17,6 +17,7 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
 {
     private const int HedgeDelayMs = 250;
     private const int BulkHedgeDelayMs = 1000; // Long, because replicas throttle bulk reads and hedging doubles their work.
+    private const int LargeHedgeDelayMs = 3000;
     private const int RetryDelayMs = 100;
     private const int PollIntervalMs = 25; // The interval at which a waiting call checks the nodes and its deadlines.
 
@@ -82,8 +83,15 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
     private async Task<RangeResponse> CallAsync(RangeRequest request, CancellationToken cancellationToken)
     {
         var deadlineMs = NowMs + request.TimeoutMs;
-        var attemptTimeoutMs = FirstAttemptTimeoutMs;
-        var hedgeDelayMs = Math.Min(request.IsBulk ? BulkHedgeDelayMs : HedgeDelayMs, request.TimeoutMs / 4);
+        // A large snapshot would never complete in parts, and a second node would repeat all of its work.
+        var isLarge = request.Extent is RangeExtent.Large or RangeExtent.Whole;
+        var attemptTimeoutMs = isLarge ? request.TimeoutMs : FirstAttemptTimeoutMs;
+        var hedgeDelayMs = Math.Min(
+            isLarge ? LargeHedgeDelayMs
+                : request.IsBulk ? BulkHedgeDelayMs
+                : HedgeDelayMs,
+            request.TimeoutMs / 4
+        );
         var call = new MemberCall<string>(hedgeDelayMs, hedgeDelayMs);
         var pending = new List<Attempt>();
         try
@@ -93,14 +101,14 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
                 if (GetAbortReason(cancellationToken) is { } reason)
                     return RangeResponse.Refused(reason);
                 var now = NowMs;
-                while (pending.Find(a => a.Response.IsCompleted || now >= a.DeadlineMs) is { } ended)
+                while (pending.Find(a => a.Response.IsCompleted || now >= a.DeadlineMs || (isLarge && IsLost(a))) is { } ended)
                 {
                     pending.Remove(ended);
                     var response = End(ended);
                     if (response.Refusal is null && call.Asked[0] != ended.Channel.Node)
                         _preference = new Preference(ended.Channel.Node, now + PreferenceMs);
                     if (response.Refusal?.Reason is null or RefusalCode.BadRequest or RefusalCode.PermissionDenied)
-                        return response;
+                        return request.Extent == RangeExtent.Whole ? RequireSnapshot(response) : response;
                     // Report an earlier refusal in preference to a timeout, which often means only that the last attempt ran out
                     // of time.
                     var isTimeout = response.Refusal.Value.Reason == RefusalCode.TimedOut;
@@ -126,8 +134,13 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
             pending.ForEach(attempt => attempt.Channel.Close());
         }
 
+        bool IsLost(Attempt attempt) => connection.Membership.Unreachable.Contains(attempt.Channel.Node);
+
         bool HasNoQuorum(string node) => call.Refusals.GetValueOrDefault(node).Reason == RefusalCode.NoQuorum;
     }
+
+    private static RangeResponse RequireSnapshot(RangeResponse response) =>
+        response is { Refusal: null, IsSnapshot: false } ? RangeResponse.Refused(RangeResponse.NeedsUpgrade) : response;
 
     private static Task WaitAsync(List<Attempt> pending, TimeSpan time, CancellationToken cancellationToken) =>
         pending switch
@@ -168,8 +181,9 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
     private Attempt Send(string node, RangeRequest request, ulong clusterId, long timeoutMs)
     {
         // The node gets a shorter timeout than the client, so that a partial result arrives before the client times out.
-        var bytes = Codec.AnyCluster.Encode(request with { TimeoutMs = (int)Math.Max(1, timeoutMs * 3 / 4) }, clusterId);
+        request = request with { TimeoutMs = (int)Math.Max(1, timeoutMs * 3 / 4) };
         var channel = RentChannel(node);
+        var bytes = Codec.AnyCluster.EncodeToSpan(request, clusterId, channel.Version).ToArray();
         return new Attempt(channel, channel.SendAsync(new Frame(bytes)), NowMs + timeoutMs);
     }
 

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Client.Calls;
@@ -16,6 +17,7 @@ namespace Firecloud.Client.Calls;
 internal sealed class ReplyChannel : MinimalActorRef
 {
     private readonly FrameFastPath _fastPath;
+    private readonly PeerDirectory _peers;
     private readonly IActorRef _target;
     private volatile TaskCompletionSource<Frame>? _response;
 
@@ -28,12 +30,16 @@ internal sealed class ReplyChannel : MinimalActorRef
         Provider = system.Provider;
         Path = system.Provider.TempPath();
         _fastPath = FrameFastPath.For(system);
+        _peers = PeerDirectory.For(system);
         _target = _fastPath.Wrap(RemoteActors.Resolve(system, systemName, node, $"user/{ActorNames.Node}/{ActorNames.Clients}"));
         Provider.RegisterTempActor(this, Path);
         _fastPath.Register(this);
     }
 
     public string Node { get; }
+
+    /// <summary>Gets the protocol version of the node.</summary>
+    public byte Version => _peers.GetVersion(_target);
 
     public override ActorPath Path { get; }
 

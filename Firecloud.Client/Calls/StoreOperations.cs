@@ -29,7 +29,7 @@ internal sealed class StoreOperations
         Nodes = new NodeCalls(connection, options);
         Watches = new SharedWatches(Nodes);
         Ranges = new RangeCalls(connection, options, Log);
-        Transactions = new TransactionRunner(_calls, connection, () => Time);
+        Transactions = new TransactionRunner(_calls, Ranges, connection, () => Time);
         _trees = new TreeWrites(Transactions, connection, Timeout);
     }
 

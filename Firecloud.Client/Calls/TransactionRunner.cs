@@ -19,11 +19,17 @@ internal delegate OperationResult ReadFilter(Key key, OperationResult result);
 
 /// <summary>Hosts the transaction state machines of a client. The Redis and HTTP servers use it too. It is thread-safe.</summary>
 /// <param name="calls">The dispatcher that sends the operations.</param>
+/// <param name="ranges">The reader of the transactions' ranges.</param>
 /// <param name="connection">The connection, which knows the size limits.</param>
 /// <param name="getTime">
 /// Returns the wall clock of the client. Timeouts use the system clock, like those of other requests.
 /// </param>
-internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection connection, Func<TimeProvider> getTime)
+internal sealed class TransactionRunner(
+    CallDispatcher calls,
+    RangeCalls ranges,
+    IClusterConnection connection,
+    Func<TimeProvider> getTime
+)
 {
     private const int PageCacheBytes = 8 << 20;
 
@@ -68,6 +74,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     /// <param name="filter">The filter for the reads, or null to keep all values.</param>
     /// <param name="mayLock">False if a server runs the transaction for a user who may only read. No key is then locked.</param>
     /// <param name="needsValidatedReads">False if <paramref name="evaluate"/> may see a state that fails the validation.</param>
+    /// <param name="rangeReads">The <see cref="Transaction.Ranges"/>, or null if there are none.</param>
     /// <returns>A result that is done, refused or unknown for the transaction as a whole.</returns>
     public Task<OperationResult> RunAsync(
         TransactionKey[] keys,
@@ -78,13 +85,15 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         long? priority = null,
         ReadFilter? filter = null,
         bool mayLock = true,
-        bool needsValidatedReads = true
+        bool needsValidatedReads = true,
+        IReadOnlyList<RangeRequest>? rangeReads = null
     )
     {
         var transaction = new Transaction(Context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority())
         {
             MayLockReads = mayLock && !connection.Rights.IsReadOnly,
             NeedsValidatedReads = needsValidatedReads,
+            Ranges = rangeReads ?? [],
         };
         var result = new TaskCompletionSource<OperationResult>(TaskCreationOptions.RunContinuationsAsynchronously);
         _ = RunAsync(transaction, evaluate, flow ?? LocalFlow, filter, result, cancellationToken);
@@ -160,6 +169,11 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                 if (phase == Phase.Evaluation)
                 {
                     await EvaluateAsync().ConfigureAwait(false);
+                    continue;
+                }
+                if (phase.Range is { } range)
+                {
+                    phase.RangeResult = await ranges.ReadAsync(range, cancellationToken).ConfigureAwait(false);
                     continue;
                 }
                 if (filter is not null && phase.Requests[0].Operation.Kind is OperationKind.Lock or OperationKind.Peek)

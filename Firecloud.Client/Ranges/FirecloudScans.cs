@@ -19,7 +19,7 @@ internal static class FirecloudScans
         CancellationToken cancellationToken
     ) =>
         FlattenAsync(
-            ReadPagesAsync(store, range, limit, withValues: false),
+            ReadPagesAsync(store, range, limit, new(RangeExtent.Page)),
             e => new StoreKey([.. e.Key.Bytes]),
             cancellationToken
         );
@@ -29,31 +29,60 @@ internal static class FirecloudScans
         KeyRange range,
         int? limit,
         CancellationToken cancellationToken
-    ) => FlattenAsync(ReadPagesAsync(store, range, limit, withValues: true), ToEntry, cancellationToken);
+    ) =>
+        FlattenAsync(
+            ReadPagesAsync(store, range, limit, new(RangeExtent.Page) { WithValues = true }),
+            ToEntry,
+            cancellationToken
+        );
 
     public static Task<EntryPage> GetPageAsync(StoreOperations store, KeyRange range, int limit, CancellationToken stop)
     {
         Validate(store, range, limit);
         return ReadAsync();
 
-        // A response is empty if the node found only tombstones within its work limit, so several requests may be needed.
         async Task<EntryPage> ReadAsync()
         {
             var request = CreateRequest(store, range, limit, withValues: true);
             var deadlineMs = RangeCalls.NowMs + request.TimeoutMs;
-            for (var hasAdvanced = false; ; hasAdvanced = true)
+            var page = await store.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
+            ThrowIfFailed(store, range, page, stop);
+            // A response is empty if the node found only tombstones within its work limit. A larger one starts at the same key,
+            // so that the page remains one snapshot.
+            if (page is { Entries.Count: 0, Remaining: not null } && deadlineMs - RangeCalls.NowMs is > 0 and var remainingMs)
             {
-                var response = await store.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
-                if (hasAdvanced && response.Refusal is { Reason: RefusalCode.TimedOut or RefusalCode.Busy })
-                    return new EntryPage([], range.FormatCursor(request.Interval));
-                ThrowIfFailed(store, range, response, stop);
-                var remainingMs = deadlineMs - RangeCalls.NowMs;
-                if (response is not { Entries.Count: 0, Remaining: { } remaining } || remainingMs <= 0)
-                    return new EntryPage([.. response.Entries.Select(ToEntry)], range.FormatCursor(response.Remaining));
-                request = request with { Interval = remaining, TimeoutMs = (int)remainingMs };
+                request = request with { Extent = RangeExtent.Large, TimeoutMs = (int)remainingMs };
+                var larger = await store.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
+                if (larger.Refusal is not { Reason: RefusalCode.TimedOut or RefusalCode.Busy })
+                    page = larger;
+                ThrowIfFailed(store, range, page, stop);
             }
+            return new EntryPage([.. page.Entries.Select(ToEntry)], range.FormatCursor(page.Remaining));
         }
     }
+
+    public static Task<IReadOnlyList<KeyValuePair<StoreKey, Entry>>> SnapshotAsync(
+        StoreOperations store,
+        KeyRange range,
+        CancellationToken stop
+    )
+    {
+        Validate(store, range, limit: null);
+        return ReadAsync();
+
+        async Task<IReadOnlyList<KeyValuePair<StoreKey, Entry>>> ReadAsync()
+        {
+            var request = CreateRequest(store, range, int.MaxValue, withValues: true).WithExtent(RangeExtent.Whole);
+            var response = await store.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
+            ThrowIfFailed(store, range, response, stop);
+            return [.. response.Entries.Select(ToEntry)];
+        }
+    }
+
+    public static Task<long> CountAsync(StoreOperations store, KeyRange range, CancellationToken stop) =>
+        ReadPagesAsync(store, range, limit: null, new(RangeExtent.Large) { IsCount = true })
+            .AggregateAsync(0L, (sum, page) => sum + page.Count, stop)
+            .AsTask();
 
     /// <summary>
     /// Reads a range as a sequence of result pages, some of which may be empty. The arguments are validated before enumeration
@@ -62,16 +91,12 @@ internal static class FirecloudScans
     /// <param name="store">The store that reads the range.</param>
     /// <param name="range">The keys to read.</param>
     /// <param name="limit">The maximum number of keys in all responses together, or null to read the whole range.</param>
-    /// <param name="withValues">True to include the values.</param>
-    /// <param name="returnsRefusal">True to return a refusal as the last response instead of throwing.</param>
-    /// <param name="isBulk">True to give the read a lower priority than the requests of other clients.</param>
+    /// <param name="options">What the responses contain.</param>
     public static IAsyncEnumerable<RangeResponse> ReadPagesAsync(
         StoreOperations store,
         KeyRange range,
         int? limit,
-        bool withValues,
-        bool returnsRefusal = false,
-        bool isBulk = false
+        ScanOptions options
     )
     {
         Validate(store, range, limit);
@@ -79,17 +104,20 @@ internal static class FirecloudScans
 
         async IAsyncEnumerable<RangeResponse> ReadAsync(int? wanted, [EnumeratorCancellation] CancellationToken stop)
         {
-            var request = CreateRequest(store, range, wanted ?? int.MaxValue, withValues);
-            if (isBulk)
+            var request = CreateRequest(store, range, wanted ?? int.MaxValue, options.WithValues).WithExtent(options.Extent) with
+            {
+                IsCount = options.IsCount,
+            };
+            if (options.IsBulk)
                 request = request with { IsBulk = true, TimeoutMs = int.CreateSaturating(BulkTimeoutFactor * request.TimeoutMs) };
             for (var next = store.Ranges.ReadAsync(request, stop); next is not null; )
             {
                 var response = await next.ConfigureAwait(false);
-                if (returnsRefusal)
+                if (options.ReturnsRefusal)
                     ValidateBounds(store, range);
                 else
                     ThrowIfFailed(store, range, response, stop);
-                wanted -= response.Entries.Count;
+                wanted -= (int)response.Count;
                 // Prefetch the next page while the caller consumes this one. An unused prefetch completes in the background.
                 next =
                     response.Remaining is { } remaining && wanted is not <= 0
@@ -99,6 +127,9 @@ internal static class FirecloudScans
             }
         }
     }
+
+    public static KeyValuePair<StoreKey, Entry> ToEntry(RangeEntry entry) =>
+        new(entry.Key.Span.ToArray(), ResultConverter.ToEntry(entry.ToResult())!);
 
     /// <summary>
     /// Counts the keys in ranges, so that a bulk operation can report its progress against a total. Returns 0 without counting
@@ -114,9 +145,7 @@ internal static class FirecloudScans
         if (progress is null)
             return 0;
         var step = new ProgressStep("count", progress);
-        var pages = ranges
-            .ToAsyncEnumerable()
-            .SelectMany(range => ReadPagesAsync(store, range, null, withValues: false, isBulk: true));
+        var pages = ranges.ToAsyncEnumerable().SelectMany(range => ReadPagesAsync(store, range, null, ScanOptions.Bulk));
         await foreach (var page in pages.WithCancellation(stop).ConfigureAwait(false))
             step.Add(page.Entries.Count, 0);
         return step.Complete();
@@ -145,9 +174,6 @@ internal static class FirecloudScans
             IsReverse = range.IsReverse,
             WithValues = withValues,
         };
-
-    private static KeyValuePair<StoreKey, Entry> ToEntry(RangeEntry entry) =>
-        new(entry.Key.Span.ToArray(), ResultConverter.ToEntry(entry.ToResult())!);
 
     private static void Validate(StoreOperations store, KeyRange range, int? limit)
     {

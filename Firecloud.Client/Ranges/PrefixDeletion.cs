@@ -28,7 +28,7 @@ internal static class PrefixDeletion
         if (prefix.Bytes is not { Length: > 0 })
             throw new ArgumentException(EmptyPrefixError, nameof(prefix));
         var range = KeyRange.Prefix(prefix) with { Database = database };
-        var pages = FirecloudScans.ReadPagesAsync(store, range, null, withValues: false, returnsRefusal: true);
+        var pages = FirecloudScans.ReadPagesAsync(store, range, null, new(RangeExtent.Keys) { ReturnsRefusal = true });
         return DeleteAsync();
 
         async Task<long> DeleteAsync()

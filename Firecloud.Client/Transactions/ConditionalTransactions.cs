@@ -1,6 +1,4 @@
 using Firecloud.Client.Calls;
-using Firecloud.Client.Keys;
-using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Client.Transactions;
@@ -49,52 +47,32 @@ internal static class ConditionalTransactions
         ArgumentNullException.ThrowIfNull(txn);
         store.ThrowIfClosed();
         txn = txn.Copy();
-        var mayWrite = new Dictionary<Key, bool>();
-        foreach (var condition in txn.Conditions)
-            mayWrite[condition.Key] = false;
-        foreach (var operation in txn.ThenOperations.Concat(txn.ElseOperations))
-            mayWrite[operation.Key] = mayWrite.GetValueOrDefault(operation.Key) || !operation.Operation.IsGet;
-        var keys = mayWrite.ToDictionary(pair => pair.Key, pair => new TransactionKey(pair.Key, pair.Value));
-        var succeeded = false;
-        var entries = new List<Entry?>();
         using var call = new TransactionCall(store, cancellationToken);
-        var isPlainRead = restrictions is null && !mayWrite.ContainsValue(true);
-        if (isPlainRead && await call.TryReadAsync([.. keys.Values]).ConfigureAwait(false))
-            await Evaluate(transaction: null).ConfigureAwait(false);
-        else
-            await call.RunAsync(
-                    [.. keys.Values],
-                    Evaluate,
-                    restrictions?.Filter,
-                    restrictions?.MayLock ?? true,
-                    needsValidatedReads: false
-                )
-                .ConfigureAwait(false);
-        return new TxnResult(succeeded, entries);
+        if (Transaction.ValidateRangeCount(txn.RangeCount) is { } refusal)
+            call.ThrowIfFailed(refusal);
+        var evaluation = new TxnEvaluation(txn, store.Transactions);
+        TxnResult? result = null;
+        var isPlainRead =
+            restrictions is null && evaluation.Ranges.Length == 0 && !Array.Exists(evaluation.Keys, key => key.MayWrite);
+        if (isPlainRead && await call.TryReadAsync(evaluation.Keys).ConfigureAwait(false))
+            return evaluation.Run(transaction: null)!;
+        await call.RunAsync(
+                evaluation.Keys,
+                Evaluate,
+                restrictions?.Filter,
+                restrictions?.MayLock ?? true,
+                needsValidatedReads: false,
+                evaluation.Ranges
+            )
+            .ConfigureAwait(false);
+        return result!;
 
-        ValueTask Evaluate(Transaction? transaction)
+        ValueTask Evaluate(Transaction transaction)
         {
-            succeeded = txn.Conditions.All(condition => condition.Holds(keys[condition.Key].Read));
-            entries = [];
-            foreach (var step in txn.GetBranch(succeeded))
-            {
-                var key = keys[step.Key];
-                var maxValueBytes = store.Transactions.Limits.MaxValueBytes;
-                var before = GetEntry(key, maxValueBytes);
-                if (key.Run(step.Operation, maxValueBytes) is { Outcome: Outcome.NotANumber or Outcome.TooLarge } failed)
-                {
-                    transaction!.Abort(failed);
-                    break;
-                }
-                entries.Add(step.Operation.IsGet || step.Operation.DeletesKey ? before : GetEntry(key, maxValueBytes));
-            }
-            restrictions?.BeforeCommit(new TxnResult(succeeded, entries));
+            result = evaluation.Run(transaction);
+            // After an abort, the callback must still detect a discarded value, which may have caused the abort.
+            restrictions?.BeforeCommit(result ?? new TxnResult(Succeeded: false, []));
             return ValueTask.CompletedTask;
         }
     }
-
-    private static Entry? GetEntry(TransactionKey key, int maxValueBytes) =>
-        ResultConverter.ToEntry(
-            key.Write is null ? key.Read : key.Run(ClientOperations.Get, maxValueBytes) with { Version = key.NewVersion }
-        );
 }

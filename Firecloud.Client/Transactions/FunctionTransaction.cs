@@ -4,7 +4,11 @@
 //
 // If the rerun reads a key that is not locked, the locks are released immediately, and the rerun continues with ordinary gets. If
 // the rerun only writes a new key, such as one named after a counter, the transaction adds that key and keeps its locks.
+//
+// A range is treated like a key that is only read. The transaction reads it again while it holds its locks, and compares the
+// result.
 using Firecloud.Client.Calls;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 
@@ -13,12 +17,19 @@ namespace Firecloud.Client.Transactions;
 /// <summary>One run of the function passed to <see cref="IFirecloudClient.TransactAsync"/>.</summary>
 /// <param name="call">The call that the run belongs to.</param>
 /// <param name="known">The state of the keys that a transaction has read, or null for the first run.</param>
-internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, OperationResult>? known) : ITransaction
+/// <param name="knownRanges">The contents of the ranges that the same transaction has read, or null for the first run.</param>
+internal sealed class FunctionTransaction(
+    TransactionCall call,
+    Dictionary<Key, OperationResult>? known,
+    Dictionary<RangeRequest, RangeResponse>? knownRanges
+) : ITransaction
 {
     private static readonly OperationResult NeedsOtherKeys = new(ResultKind.Done) { Outcome = Outcome.Conflict };
 
     private readonly Dictionary<Key, KeyUse> _keys = [];
     private readonly TaskCompletionSource _usedOtherKey = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly Dictionary<RangeRequest, Task<RangeResponse>> _ranges = [];
+    private int _runningRangeCalls;
     private bool _hasEnded;
 
     public static async Task<T> RunAsync<T>(
@@ -31,7 +42,7 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
         store.ThrowIfClosed();
         cancellationToken.ThrowIfCancellationRequested();
         using var call = new TransactionCall(store, cancellationToken);
-        var run = new FunctionTransaction(call, known: null);
+        var run = new FunctionTransaction(call, known: null, knownRanges: null);
         var task = run.InvokeAsync(function);
         while (true)
         {
@@ -41,22 +52,25 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
             if (task.IsCanceled || task.Exception?.InnerException is FirecloudException)
                 return await task.ConfigureAwait(false);
             TransactionKey[] keys = [.. run._keys.Select(use => new TransactionKey(use.Key, use.Value.Writes.Count > 0))];
-            if (keys is [] or [{ MayWrite: false }])
+            if (keys.Length + run._ranges.Count <= 1 && !Array.Exists(keys, key => key.MayWrite))
                 return await task.ConfigureAwait(false);
-            var result = await call.RunAsync(keys, EvaluateAsync).ConfigureAwait(false);
+            var result = await call.RunAsync(keys, EvaluateAsync, ranges: [.. run._ranges.Keys]).ConfigureAwait(false);
             if (result.Outcome != NeedsOtherKeys.Outcome)
                 return await task.ConfigureAwait(false);
         }
 
         async ValueTask EvaluateAsync(Transaction transaction)
         {
-            if (!transaction.Keys.All(run.HasCurrentRead))
+            var ranges = transaction.Ranges.Zip(transaction.RangeResults).ToDictionary();
+            if (!transaction.Keys.All(run.HasCurrentRead) || !ranges.All(run.HasCurrentRead))
             {
-                run = new FunctionTransaction(call, transaction.Keys.ToDictionary(key => key.Key, key => key.Read));
+                run = new FunctionTransaction(call, transaction.Keys.ToDictionary(key => key.Key, key => key.Read), ranges);
                 task = run.InvokeAsync(function);
                 await Task.WhenAny(task, run._usedOtherKey.Task).ConfigureAwait(false);
             }
-            if (!task.IsCompleted || !run.UsesOnly(transaction.Keys))
+            if (!task.IsCompleted || !run._ranges.Keys.All(ranges.ContainsKey))
+                transaction.Abort(NeedsOtherKeys);
+            else if (!run.UsesOnly(transaction.Keys))
             {
                 if (!task.IsCompletedSuccessfully || !run.TryAcquireWrittenKeys(transaction, store.Transactions))
                     transaction.Abort(NeedsOtherKeys);
@@ -89,6 +103,45 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
         return condition.Holds(await StartRead(condition.Key).Pending!.ConfigureAwait(false));
     }
 
+    public Task<IReadOnlyList<KeyValuePair<StoreKey, Entry>>> EntriesAsync(KeyRange range, int? limit = null)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(limit ?? 1, 1, nameof(limit));
+        return RunOnRangeAsync<IReadOnlyList<KeyValuePair<StoreKey, Entry>>>(range, async writes =>
+        {
+            var request = TransactionRanges.ForEntries(range, limit, writes.Count(write => write.Entry is null));
+            return TransactionRanges.Merge(range, limit, await ReadAsync(request).ConfigureAwait(false), writes);
+        });
+    }
+
+    public Task<long> CountAsync(KeyRange range) => RunOnRangeAsync(range, async writes =>
+        {
+            var stored = ReadAsync(TransactionRanges.ForCount(range));
+            var replaced = Task.WhenAll(writes.Select(write => ReadStoredAsync(write.Key)));
+            await Task.WhenAll(stored, replaced).ConfigureAwait(false);
+            return (await stored.ConfigureAwait(false)).Count
+                - (await replaced.ConfigureAwait(false)).Count(read => read.Value is not null)
+                + writes.Count(write => write.Entry is not null);
+        });
+
+    public Task<long> DeleteRangeAsync(KeyRange range) => RunOnRangeAsync(range, async writes =>
+        {
+            var stored = await ReadAsync(TransactionRanges.ForDeletion(range)).ConfigureAwait(false);
+            Key[] keys =
+            [
+                .. stored.Entries.Select(entry => entry.Key).Except(writes.Select(write => write.Key)),
+                .. writes.Where(write => write.Entry is not null).Select(write => write.Key),
+            ];
+            lock (_keys)
+            {
+                // Refuse before the first delete, so that a function that catches the refusal cannot commit a part of them.
+                if (Transaction.ValidateKeyCount(_keys.Count + keys.Count(key => !_keys.ContainsKey(key))) is { } refusal)
+                    call.ThrowIfFailed(refusal);
+                foreach (var key in keys)
+                    Delete(key.Bytes);
+            }
+            return keys.LongLength;
+        });
+
     public void Put(StoreKey key, StoreValue value, Expiry expiry = default) => Add(TxnOperation.Put(key, value, expiry));
 
     public void Delete(StoreKey key) => Add(TxnOperation.Delete(key));
@@ -116,7 +169,8 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
             lock (_keys)
             {
                 // The code that follows an unfinished operation may write, so a commit could apply only a part of the function.
-                if (!IsTask(result?.GetType()) && _keys.Values.All(use => use.Read is not { IsCompleted: false }))
+                var isReading = _runningRangeCalls > 0 || _keys.Values.Any(use => use.Read is { IsCompleted: false });
+                if (!IsTask(result?.GetType()) && !isReading)
                     return result;
             }
             throw new InvalidOperationException(
@@ -137,14 +191,61 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
             var use = Use(key);
             if (use.Writes.FindLast(write => !KeepsExpiry(write)) is { } change)
                 return (null, use.Writes[^1], change);
+            return (ReadStoredAsync(key), use.Writes.LastOrDefault(), null);
+        }
+    }
+
+    // Returns the state of a key without this run's writes.
+    private Task<OperationResult> ReadStoredAsync(Key key)
+    {
+        lock (_keys)
+        {
+            var use = Use(key);
             var isFirstReadOfOtherKey = use.Read is null && known is not null && !known.ContainsKey(key);
             if (isFirstReadOfOtherKey)
                 _usedOtherKey.TrySetResult();
-            return (
-                use.Read ??= known?.TryGetValue(key, out var state) == true ? Task.FromResult(state) : call.ReadAsync(key),
-                use.Writes.LastOrDefault(),
-                null
-            );
+            return use.Read ??= known?.TryGetValue(key, out var state) == true ? Task.FromResult(state) : call.ReadAsync(key);
+        }
+    }
+
+    // Passes the writes into a range that precede the call to a function.
+    private async Task<T> RunOnRangeAsync<T>(KeyRange range, Func<(Key Key, Entry? Entry)[], Task<T>> function)
+    {
+        ArgumentNullException.ThrowIfNull(range);
+        Key[] written;
+        Task<Entry?[]> entries;
+        lock (_keys)
+        {
+            ThrowIfEnded();
+            _runningRangeCalls++;
+            written = [.. _keys.Keys.Where(key => _keys[key].Writes.Count > 0 && range.Remaining.Contains(key.Span))];
+            entries = Task.WhenAll(written.Select(key => GetAsync(key.Bytes)));
+        }
+        try
+        {
+            return await function([.. written.Zip(await entries.ConfigureAwait(false))]).ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (_keys)
+                _runningRangeCalls--;
+        }
+    }
+
+    // Returns the contents of a range without this run's writes.
+    private Task<RangeResponse> ReadAsync(RangeRequest range)
+    {
+        lock (_keys)
+        {
+            ThrowIfEnded();
+            if (_ranges.TryGetValue(range, out var earlier))
+                return earlier;
+            if (Transaction.ValidateRangeCount(_ranges.Count + 1) is { } refusal)
+                call.ThrowIfFailed(refusal);
+            if (knownRanges?.GetValueOrDefault(range) is { } response)
+                return _ranges[range] = Task.FromResult(response);
+            _usedOtherKey.TrySetResult();
+            return _ranges[range] = call.ReadAsync(range);
         }
     }
 
@@ -154,12 +255,17 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
             Use(write.Key).Writes.Add(write.Operation);
     }
 
-    private KeyUse Use(Key key)
+    private void ThrowIfEnded()
     {
         if (_hasEnded)
             throw new InvalidOperationException(
                 "The transaction's function has returned. Await all of its operations inside it."
             );
+    }
+
+    private KeyUse Use(Key key)
+    {
+        ThrowIfEnded();
         if (_keys.TryGetValue(key, out var use))
             return use;
         if (Transaction.ValidateKeyCount(_keys.Count + 1) is { } refusal)
@@ -174,6 +280,10 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
     private bool HasCurrentRead(TransactionKey key) =>
         _keys.GetValueOrDefault(key.Key)?.Read is not { IsCompletedSuccessfully: true } done
         || done.Result.Version == key.Read.Version;
+
+    private bool HasCurrentRead(KeyValuePair<RangeRequest, RangeResponse> range) =>
+        _ranges.GetValueOrDefault(range.Key) is not { IsCompletedSuccessfully: true } done
+        || TransactionRanges.AreEqual(done.Result, range.Value);
 #pragma warning restore RS0030
 
     private bool UsesOnly(IReadOnlyList<TransactionKey> keys) => keys.Count(IsUsedAsDeclared) == _keys.Count;

@@ -25,6 +25,32 @@ public interface ITransaction
     /// <inheritdoc cref="GetAsync" path="/exception"/>
     Task<bool> IsLockHeldAsync(StoreKey name, string fencingToken);
 
+    /// <summary>
+    /// Reads the first keys of a range, including this transaction's writes. The transaction commits only if the result is still
+    /// valid then, so no key can appear among those that were read.
+    /// </summary>
+    /// <param name="range">The keys to read, and the direction.</param>
+    /// <param name="limit">The maximum number of keys to return, or null to return all keys of the range.</param>
+    /// <exception cref="ArgumentException">The range is null, or the limit is less than 1.</exception>
+    /// <exception cref="FirecloudRefusedException">
+    /// The range could not be read or exceeds the limit of a snapshot, or the transaction reads more than 128 ranges.
+    /// </exception>
+    Task<IReadOnlyList<KeyValuePair<StoreKey, Entry>>> EntriesAsync(KeyRange range, int? limit = null);
+
+    /// <summary>
+    /// Counts the keys of a range, including this transaction's writes. The transaction commits only if the count is still valid
+    /// then.
+    /// </summary>
+    /// <param name="range">The keys to count.</param>
+    /// <inheritdoc cref="EntriesAsync" path="/exception"/>
+    Task<long> CountAsync(KeyRange range);
+
+    /// <summary>Deletes all keys of a range when the transaction commits. They count toward its limit of 8,192 keys.</summary>
+    /// <param name="range">The keys to delete.</param>
+    /// <returns>The number of keys that are deleted.</returns>
+    /// <inheritdoc cref="EntriesAsync" path="/exception"/>
+    Task<long> DeleteRangeAsync(KeyRange range);
+
     /// <summary>Sets the value of a key when the transaction commits.</summary>
     /// <param name="key">The key.</param>
     /// <param name="value">The value, which is copied.</param>

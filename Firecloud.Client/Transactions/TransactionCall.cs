@@ -35,6 +35,16 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
     public async Task<OperationResult> ReadAsync(Key key) =>
         ThrowIfFailed(await SendAsync(key, ClientOperations.Get).ConfigureAwait(false));
 
+    /// <summary>Reads a range at one instant, and throws if that fails.</summary>
+    public async Task<RangeResponse> ReadAsync(RangeRequest range)
+    {
+        var request = range with { Extent = RangeExtent.Whole, TimeoutMs = (int)RequireTime().TotalMilliseconds };
+        var response = await store.Ranges.ReadAsync(request, cancellationToken).ConfigureAwait(false);
+        if (response.Refusal is { } refusal)
+            ThrowIfFailed(refusal);
+        return response;
+    }
+
     /// <summary>
     /// Reads the keys with a single atomic read, and throws if the read fails. Returns false if the keys must be read in a
     /// transaction instead.
@@ -58,7 +68,8 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
         Func<Transaction, ValueTask> evaluate,
         ReadFilter? filter = null,
         bool mayLock = true,
-        bool needsValidatedReads = true
+        bool needsValidatedReads = true,
+        IReadOnlyList<RangeRequest>? ranges = null
     )
     {
         _kind = Array.Exists(keys, key => key.MayWrite) ? OperationKind.Update : OperationKind.Get;
@@ -74,7 +85,8 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
                     _priority,
                     filter,
                     mayLock,
-                    needsValidatedReads
+                    needsValidatedReads,
+                    ranges
                 )
                 .ConfigureAwait(false)
         );

@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Firecloud.Client.Keys;
+using Firecloud.Client.Transactions;
 using Firecloud.Protocol.Model;
 using static Firecloud.Client.Json.JsonValues;
 
@@ -59,6 +60,11 @@ public sealed class Txn
     /// <summary>Returns the operations that run if all conditions hold, or those that run otherwise.</summary>
     internal IReadOnlyList<TxnOperation> GetBranch(bool succeeded) => succeeded ? ThenOperations : ElseOperations;
 
+    /// <summary>Gets the number of conditions and operations on ranges.</summary>
+    internal int RangeCount =>
+        Conditions.Count(condition => condition.Range is not null)
+        + ThenOperations.Concat(ElseOperations).Count(step => step.Range is not null);
+
     /// <summary>Returns an independent copy. It can share the lists, because every change replaces a list.</summary>
     internal Txn Copy() => (Txn)MemberwiseClone();
 
@@ -78,7 +84,8 @@ public sealed class Txn
 /// </summary>
 public sealed class TxnCondition
 {
-    private readonly Func<OperationResult, bool> _holds;
+    private readonly Func<OperationResult, bool>? _holds;
+    private readonly Func<long, bool>? _holdsForCount;
 
     private TxnCondition(Key key, Func<OperationResult, bool> holds)
     {
@@ -86,7 +93,17 @@ public sealed class TxnCondition
         _holds = holds;
     }
 
+    private TxnCondition(KeyRange range, Func<long, bool> holds)
+    {
+        ArgumentNullException.ThrowIfNull(range);
+        Range = range;
+        _holdsForCount = holds;
+    }
+
+    /// <summary>Gets the key, unless the condition has a <see cref="Range"/>.</summary>
     internal Key Key { get; }
+
+    internal KeyRange? Range { get; }
 
     /// <summary>Creates a condition that holds if a key has a value.</summary>
     /// <param name="key">The key.</param>
@@ -124,15 +141,28 @@ public sealed class TxnCondition
         );
     }
 
+    /// <summary>Creates a condition that holds if a range has the given number of keys.</summary>
+    /// <param name="range">The keys to count.</param>
+    /// <param name="count">The number of keys.</param>
+    public static TxnCondition CountEquals(KeyRange range, long count) => new(range, actual => actual == count);
+
+    /// <summary>Creates a condition that holds if a range has fewer than the given number of keys.</summary>
+    /// <inheritdoc cref="CountEquals" path="/param"/>
+    public static TxnCondition CountBelow(KeyRange range, long count) => new(range, actual => actual < count);
+
     /// <summary>Creates a condition that holds if another condition does not.</summary>
     /// <param name="condition">The condition to negate.</param>
     public static TxnCondition Not(TxnCondition condition)
     {
         ArgumentNullException.ThrowIfNull(condition);
-        return new(condition.Key, read => !condition.Holds(read));
+        return condition.Range is { } range
+            ? new(range, count => !condition.Holds(count))
+            : new(condition.Key, read => !condition.Holds(read));
     }
 
-    internal bool Holds(in OperationResult read) => _holds(read);
+    internal bool Holds(in OperationResult read) => _holds!(read);
+
+    internal bool Holds(long count) => _holdsForCount!(count);
 }
 
 /// <summary>
@@ -146,9 +176,22 @@ public sealed class TxnOperation
         Operation = operation;
     }
 
+    private TxnOperation(RangeAction action, KeyRange range, int? limit = null)
+    {
+        ArgumentNullException.ThrowIfNull(range);
+        ArgumentOutOfRangeException.ThrowIfLessThan(limit ?? 1, 1, nameof(limit));
+        Key = new Key(range.Remaining.Start);
+        Operation = action == RangeAction.Delete ? ClientOperations.Delete : ClientOperations.Get;
+        Range = new RangeOperation(action, range, limit);
+    }
+
+    /// <summary>Gets the key, or the start of the <see cref="Range"/>.</summary>
     internal Key Key { get; }
 
+    /// <summary>Gets the operation on the key, or on each key of the <see cref="Range"/>.</summary>
     internal Operation Operation { get; }
+
+    internal RangeOperation? Range { get; }
 
     /// <summary>Creates an operation that reads a key. Its result is the entry, or null if the key does not exist.</summary>
     /// <param name="key">The key.</param>
@@ -185,9 +228,38 @@ public sealed class TxnOperation
     /// <param name="key">The key.</param>
     /// <param name="delta">The amount to add, which may be negative.</param>
     public static TxnOperation Increment(StoreKey key, long delta = 1) => new(key, Operation.Increment(delta));
+
+    /// <summary>
+    /// Creates an operation that reads the first keys of a range. Its result is in <see cref="TxnResult.Ranges"/>.
+    /// </summary>
+    /// <param name="range">The keys to read, and the direction.</param>
+    /// <param name="limit">The maximum number of keys to return, or null to return all keys of the range.</param>
+    public static TxnOperation Entries(KeyRange range, int? limit = null) => new(RangeAction.List, range, limit);
+
+    /// <summary>Creates an operation that counts the keys of a range. Its result is in <see cref="TxnResult.Ranges"/>.</summary>
+    /// <param name="range">The keys to count.</param>
+    public static TxnOperation Count(KeyRange range) => new(RangeAction.Count, range);
+
+    /// <summary>
+    /// Creates an operation that deletes all keys of a range. They count toward the transaction's limit of 8,192 keys. Its result
+    /// is in <see cref="TxnResult.Ranges"/>.
+    /// </summary>
+    /// <param name="range">The keys to delete.</param>
+    public static TxnOperation DeleteRange(KeyRange range) => new(RangeAction.Delete, range);
 }
+
+/// <summary>The result of a <see cref="TxnOperation"/> on a range.</summary>
+/// <param name="Count">The number of keys that were read, counted or deleted.</param>
+/// <param name="Entries">The keys that were read, and their entries. The list is empty for a count or a deletion.</param>
+public sealed record TxnRangeResult(long Count, IReadOnlyList<KeyValuePair<StoreKey, Entry>> Entries);
 
 /// <summary>The result of a <see cref="Txn"/>.</summary>
 /// <param name="Succeeded">True if all conditions held and the Then operations ran, or false if the Else operations ran.</param>
 /// <param name="Entries">The result of each operation that ran, in order. See <see cref="TxnOperation"/>.</param>
-public sealed record TxnResult(bool Succeeded, IReadOnlyList<Entry?> Entries);
+public sealed record TxnResult(bool Succeeded, IReadOnlyList<Entry?> Entries)
+{
+    /// <summary>
+    /// Gets the result of each operation on a range that ran, in order. In <see cref="Entries"/>, these operations have null.
+    /// </summary>
+    public IReadOnlyList<TxnRangeResult> Ranges { get; init; } = [];
+}

@@ -2,6 +2,8 @@ using System.Globalization;
 using System.Text.Json;
 using System.Text.Unicode;
 using Firecloud.Client.Entries;
+using Firecloud.Client.Keys;
+using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 
@@ -17,8 +19,31 @@ internal static class TxnJson
     public const int MaxListLength = Transaction.MaxKeys;
 
     private static readonly string[] ListNames = ["if", "then", "else"];
-    private static readonly string[] ConditionNames = ["check", "not", "key", "version", "value", "name", "fencingToken"];
-    private static readonly string[] OperationNames = ["op", "key", "value", "expiresMs", "delta"];
+    private static readonly string[] RangeNames = ["prefix", "start", "end"];
+    private static readonly string[] ConditionNames =
+    [
+        "check",
+        "not",
+        "key",
+        "version",
+        "value",
+        "name",
+        "fencingToken",
+        .. RangeNames,
+        "equals",
+        "below",
+    ];
+    private static readonly string[] OperationNames =
+    [
+        "op",
+        "key",
+        "value",
+        "expiresMs",
+        "delta",
+        .. RangeNames,
+        "reverse",
+        "limit",
+    ];
 
     /// <summary>Parses a transaction. The input is read as a stream of tokens, so that invalid input costs no memory.</summary>
     /// <param name="json">The UTF-8 text, which may start with a byte order mark.</param>
@@ -61,10 +86,30 @@ internal static class TxnJson
     {
         json.WriteBoolean("succeeded", result.Succeeded);
         json.WriteStartArray("results");
+        var ranges = new Queue<TxnRangeResult>(result.Ranges);
         foreach (var (step, entry) in txn.GetBranch(result.Succeeded).Zip(result.Entries))
         {
             json.WriteStartObject();
-            WriteResult(json, step.Operation, entry);
+            if (step.Range is { } range)
+                WriteResult(json, range.Action, ranges.Dequeue());
+            else
+                WriteResult(json, step.Operation, entry);
+            json.WriteEndObject();
+        }
+        json.WriteEndArray();
+    }
+
+    private static void WriteResult(Utf8JsonWriter json, RangeAction action, TxnRangeResult result)
+    {
+        json.WriteNumber("count", result.Count);
+        if (action != RangeAction.List)
+            return;
+        json.WriteStartArray("entries");
+        foreach (var (key, entry) in result.Entries)
+        {
+            json.WriteStartObject();
+            ValueFormat.WriteBytes(json, "key", key.Bytes);
+            WriteEntry(json, ClientOperations.Get, entry);
             json.WriteEndObject();
         }
         json.WriteEndArray();
@@ -74,8 +119,12 @@ internal static class TxnJson
     {
         if (operation.IsGet || operation.DeletesKey)
             json.WriteBoolean("found", entry is not null);
-        if (entry is null || operation.DeletesKey)
-            return;
+        if (entry is not null && !operation.DeletesKey)
+            WriteEntry(json, operation, entry);
+    }
+
+    private static void WriteEntry(Utf8JsonWriter json, Operation operation, Entry entry)
+    {
         if (operation.Kind == OperationKind.Increment)
             json.WriteNumber("number", long.Parse(entry.Value.Span, CultureInfo.InvariantCulture));
         else if (operation.IsGet && entry.Type != EntryType.String)
@@ -119,12 +168,13 @@ internal static class TxnJson
 
     private static TxnCondition ToCondition(TxnJsonObject json)
     {
-        var condition = json.TakeChoice("check", "exists", "absent", "version", "value", "lock") switch
+        var condition = json.TakeChoice("check", "exists", "absent", "version", "value", "lock", "count") switch
         {
             "exists" => TxnCondition.Exists(TakeKey(json)),
             "absent" => TxnCondition.Absent(TakeKey(json)),
             "version" => TxnCondition.VersionEquals(TakeKey(json), TakeVersion(json)),
             "value" => TxnCondition.ValueEquals(TakeKey(json), json.TakeBytes("value")),
+            "count" => ToCountCondition(json),
             _ => TxnCondition.LockHeld(
                 json.TakeBytes("name") is { Length: > 0 } name ? name : throw json.Fail("name", LockNames.EmptyNameError),
                 json.TakeText("fencingToken") is { Length: > 0 } token
@@ -132,25 +182,61 @@ internal static class TxnJson
                     : throw json.Fail("fencingToken", "The token is empty. Specify the token that the lock holder received.")
             ),
         };
-        return json.Take("not") switch
-        {
-            null or false => condition,
-            true => TxnCondition.Not(condition),
-            _ => throw json.Fail("not", "The value is not a Boolean. Specify true or false."),
-        };
+        return TakeFlag(json, "not") ? TxnCondition.Not(condition) : condition;
     }
 
+    private static TxnCondition ToCountCondition(TxnJsonObject json) =>
+        (TakeNumber(json, "equals", 0, long.MaxValue), TakeNumber(json, "below", 0, long.MaxValue)) switch
+        {
+            ({ } count, null) => TxnCondition.CountEquals(TakeRange(json), count),
+            (null, { } count) => TxnCondition.CountBelow(TakeRange(json), count),
+            _ => throw json.Fail("equals", "A count needs one comparison. Specify either \"equals\" or \"below\"."),
+        };
+
     private static TxnOperation ToOperation(TxnJsonObject json) =>
-        json.TakeChoice("op", "get", "put", "delete", "increment") switch
+        json.TakeChoice("op", "get", "put", "delete", "increment", "entries", "count", "deleteRange") switch
         {
             "get" => TxnOperation.Get(TakeKey(json)),
             "put" => TxnOperation.Put(TakeKey(json), json.TakeBytes("value"), TakeExpiry(json)),
             "delete" => TxnOperation.Delete(TakeKey(json)),
+            "entries" => TxnOperation.Entries(
+                TakeRange(json) with
+                {
+                    IsReverse = TakeFlag(json, "reverse"),
+                },
+                (int?)TakeNumber(json, "limit", 1, int.MaxValue)
+            ),
+            "count" => TxnOperation.Count(TakeRange(json)),
+            "deleteRange" => TakeRange(json) is var range && range.Bounds != KeyInterval.All
+                ? TxnOperation.DeleteRange(range)
+                : throw json.Fail("prefix", PrefixDeletion.EmptyPrefixError),
             _ => TxnOperation.Increment(
                 TakeKey(json),
                 (json.Take("delta") ?? 1L) as long?
                     ?? throw json.Fail("delta", "The value is not a 64-bit integer. Specify a whole number without quotes.")
             ),
+        };
+
+    private static bool TakeFlag(TxnJsonObject json, string name) =>
+        (json.Take(name) ?? false) as bool? ?? throw json.Fail(name, "The value is not a Boolean. Specify true or false.");
+
+    private static long? TakeNumber(TxnJsonObject json, string name, long min, long max) =>
+        json.Take(name) switch
+        {
+            null => null,
+            long number when number >= min && number <= max => number,
+            _ => throw json.Fail(name, $"The value is not valid. Specify a whole number from {min} to {max}, without quotes."),
+        };
+
+    private static KeyRange TakeRange(TxnJsonObject json) =>
+        (json.TakeOptionalBytes("prefix"), json.TakeOptionalBytes("start"), json.TakeOptionalBytes("end")) switch
+        {
+            ({ } prefix, null, null) => KeyRange.Prefix(prefix),
+            (null, { } start, null) => KeyRange.From(start),
+            (null, var start, { } end) => new KeyInterval(start ?? [], end).ValidationError is { } error
+                ? throw json.Fail("end", error)
+                : KeyRange.Between(start ?? [], end),
+            _ => throw json.Fail("prefix", "A range needs either \"prefix\", or the bounds \"start\" and \"end\"."),
         };
 
     private static StoreKey TakeKey(TxnJsonObject json) =>

@@ -15,7 +15,7 @@ internal sealed class TxnJsonObject
     // Represents a null, an array, an object, or a number that is not a 64-bit integer. No property accepts such a value.
     private static readonly object OtherValue = new();
 
-    private static readonly string[] BinaryNames = ["key", "value", "name"];
+    private static readonly string[] BinaryNames = ["key", "value", "name", "prefix", "start", "end"];
 
     private readonly string _path;
     private readonly Dictionary<string, object> _values = [];
@@ -107,6 +107,10 @@ internal sealed class TxnJsonObject
             ? throw Fail(encodedName, $"The object also has \"{name}\". Specify only one of the two properties.")
             : TakeString(encodedName);
     }
+
+    /// <summary>Like <see cref="TakeBytes"/>, but returns null if the object has neither variant of the property.</summary>
+    public byte[]? TakeOptionalBytes(string name) =>
+        _values.ContainsKey(name) || _values.ContainsKey(name + Base64Suffix) ? TakeBytes(name) : null;
 
     /// <summary>Throws if the object has a property that the parser has not consumed.</summary>
     public void RequireAllTaken()

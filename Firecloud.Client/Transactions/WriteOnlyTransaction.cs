@@ -26,6 +26,13 @@ internal sealed class WriteOnlyTransaction(ITransaction inner) : ITransaction
 
     public Task<bool> IsLockHeldAsync(StoreKey name, string fencingToken) => throw RejectRead();
 
+    public Task<IReadOnlyList<KeyValuePair<StoreKey, Entry>>> EntriesAsync(KeyRange range, int? limit = null) =>
+        throw RejectRead();
+
+    public Task<long> CountAsync(KeyRange range) => throw RejectRead();
+
+    public Task<long> DeleteRangeAsync(KeyRange range) => throw RejectRead();
+
     public void Put(StoreKey key, StoreValue value, Expiry expiry = default) => inner.Put(key, value, expiry);
 
     public void Delete(StoreKey key) => inner.Delete(key);

@@ -105,7 +105,9 @@ internal static class WatchReads
         var timeoutMs = (int)Math.Max(AttemptTimeout.TotalMilliseconds, store.Timeout.TotalMilliseconds);
         for (var remaining = interval; remaining is not null; )
         {
-            var request = new RangeRequest(remaining, int.MaxValue, timeoutMs) { WithValues = true };
+            var request = new RangeRequest(remaining, int.MaxValue, timeoutMs) { WithValues = true }.WithExtent(
+                RangeExtent.Large
+            );
             var page = await monitor.WaitAsync(ReadPageAsync(request), () => lastError).ConfigureAwait(false);
             foreach (var entry in page.Entries)
                 yield return (entry.Key, entry.ToResult());

@@ -26,7 +26,7 @@ internal sealed class MemoryPlan
     // The number of links to plan for, assuming a cell of four members.
     private const int Links = 3;
 
-    private const int HeapParts = 78;
+    private const int HeapParts = 89;
     private const int RedisParts = 12;
     private const int CollectorParts = 10;
     private const int MaxCacheScale = 8;
@@ -72,6 +72,7 @@ internal sealed class MemoryPlan
             + OwnerBytes
             + (OwnerBytes / 4 * CacheScale)
             + WatchBytes
+            + SnapshotBytes
             + PublishBytes
             + PageBytes
             + GuessBytes
@@ -127,7 +128,7 @@ internal sealed class MemoryPlan
     public int CacheScale { get; }
 
     /// <summary>Gets the memory for the connections of Redis clients.</summary>
-    public long ConnectionBytes => 22 * _partBytes;
+    public long ConnectionBytes => 25 * _partBytes;
 
     /// <summary>Gets the default of <c>resp.memory</c>.</summary>
     public long RedisBytes => GetShare(RedisParts, 256 * MiB);
@@ -152,6 +153,9 @@ internal sealed class MemoryPlan
 
     /// <summary>Gets the limit for the watches and their undelivered events.</summary>
     public long WatchBytes => GetShare(parts: 4, 64 * MiB);
+
+    /// <summary>Gets the limit for the snapshots of ranges that are being taken. One may use half of it.</summary>
+    public long SnapshotBytes => GetShare(parts: 8, 64 * MiB);
 
     /// <summary>Gets the limit for the published messages that are kept for unresponsive members.</summary>
     public long PublishBytes => GetShare(parts: 2, 16 * MiB);

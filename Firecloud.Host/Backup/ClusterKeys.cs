@@ -77,7 +77,9 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
             .Where(prefix => !Prefixes.Any(other => IsNested(prefix, other)))
             .Select(prefix => KeyRange.Prefix(DatabaseKeys.ToName(prefix)) with { Database = DatabaseKeys.GetNumber(prefix) })
             .ToAsyncEnumerable()
-            .SelectMany(range => FirecloudScans.ReadPagesAsync(client.Operations, range, null, withValues, isBulk: true))
+            .SelectMany(range =>
+                FirecloudScans.ReadPagesAsync(client.Operations, range, null, ScanOptions.Bulk with { WithValues = withValues })
+            )
             .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
 
     public string? GetDenial(byte[] key) =>

@@ -7,7 +7,9 @@ using Firecloud.Client;
 using Firecloud.Client.Bulk;
 using Firecloud.Client.Entries;
 using Firecloud.Client.Ranges;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 
 namespace Firecloud.Host.Backup;
 
@@ -22,14 +24,14 @@ internal static class FirecloudLines
     private static readonly JsonWriterOptions WriterOptions = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
     /// <summary>
-    /// Exports all keys in byte order, one line per key: {"key":…,"value":…,"version":…}. Each line contains the value
-    /// that a read would have returned at some point during the call. Keys and values that are not valid UTF-8 are written as
-    /// "keyBase64" and "valueBase64". A value that expires also has "expiresAtMs", in milliseconds since the Unix epoch. A key
-    /// with a sliding expiration or a lease also has "leaseMs", which is the duration in milliseconds. A hash has
-    /// "type":"hash" and the object "fields" or "fieldsBase64" instead of a value. A set has "members", and a sorted set
-    /// has "scores", in the same way. A list has "elements". A list or a large collection takes one line for up to 1,000
-    /// elements, with their "offset" and the total "count". Unlike a backup, an export can contain a part of a transaction that
-    /// commits during the call. The first and the last line are the <see cref="ExportMarkers"/>.
+    /// Exports all keys in byte order, one line per key: {"key":…,"value":…,"version":…}. Keys and values that are not valid
+    /// UTF-8 are written as "keyBase64" and "valueBase64". A value that expires also has "expiresAtMs", in milliseconds since the
+    /// Unix epoch. A key with a sliding expiration or a lease also has "leaseMs", which is the duration in milliseconds. A hash
+    /// has "type":"hash" and the object "fields" or "fieldsBase64" instead of a value. A set has "members", and a sorted set has
+    /// "scores", in the same way. A list has "elements". A list or a large collection takes one line for up to 1,000 elements,
+    /// with their "offset" and the total "count". The keys are read at one instant if they fit into a snapshot. Otherwise, an
+    /// export can contain a part of a transaction that commits during the call. The first and the last line are the
+    /// <see cref="ExportMarkers"/>.
     /// </summary>
     /// <param name="client">
     /// A client that is connected to the cluster. If the cluster uses secrets, the client must be configured with the members'
@@ -37,6 +39,7 @@ internal static class FirecloudLines
     /// </param>
     /// <param name="output">The stream to which the lines are written. The stream is left open.</param>
     /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
+    /// <param name="onNoSnapshot">An optional callback for the case that the keys are read at different instants.</param>
     /// <param name="cancellationToken">A token that cancels the export.</param>
     /// <returns>The number of keys that were exported.</returns>
     /// <exception cref="FirecloudException">No quorum of members responded.</exception>
@@ -45,14 +48,21 @@ internal static class FirecloudLines
         FirecloudClient client,
         Stream output,
         IProgress<BulkProgress>? progress = null,
+        Action? onNoSnapshot = null,
         CancellationToken cancellationToken = default
     )
     {
         await WriteMarkerAsync(output, ExportMarkers.Begin, cancellationToken).ConfigureAwait(false);
         var before = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         var scan = new RangeScanReader(client);
-        var records = scan.ReadAsync(withValues: true, cancellationToken);
-        var step = new ProgressStep("export", progress) { GetFraction = () => scan.Fraction };
+        // The statistics show that the client may read all keys, whereas a snapshot would omit the others.
+        await scan.GetStatisticsAsync(cancellationToken).ConfigureAwait(false);
+        var snapshot = await TrySnapshotAsync(client, [KeyInterval.All], isReverse: false, onNoSnapshot, cancellationToken)
+            .ConfigureAwait(false);
+        var records = snapshot?.ToAsyncEnumerable() ?? scan.ReadAsync(withValues: true, cancellationToken);
+        var step = snapshot is null
+            ? new ProgressStep("export", progress) { GetFraction = () => scan.Fraction }
+            : new ProgressStep("export", progress) { Total = snapshot.Length };
         var count = await WriteAllAsync(client, records, output, step, cancellationToken).ConfigureAwait(false);
         await before.ThrowIfRecreatedAsync(client, "export", cancellationToken).ConfigureAwait(false);
         await WriteMarkerAsync(output, ExportMarkers.End, cancellationToken).ConfigureAwait(false);
@@ -61,7 +71,7 @@ internal static class FirecloudLines
 
     /// <summary>
     /// Exports the keys of a range from one database after another, in the range's sort order and in the same format as a full
-    /// export. This method does not require the members' secret. The export is not a snapshot.
+    /// export. This method does not require the members' secret.
     /// </summary>
     /// <param name="client">A client that is connected to the cluster.</param>
     /// <param name="range">The keys to export.</param>
@@ -69,6 +79,7 @@ internal static class FirecloudLines
     /// <param name="progress">
     /// An optional receiver of progress updates. If it is set, the keys are counted before the export starts.
     /// </param>
+    /// <param name="onNoSnapshot">An optional callback for the case that the keys are read at different instants.</param>
     /// <param name="cancellationToken">A token that cancels the export.</param>
     /// <returns>The number of keys that were exported.</returns>
     /// <exception cref="ArgumentException">The range is null or exceeds the cluster's key size limit.</exception>
@@ -79,6 +90,7 @@ internal static class FirecloudLines
         KeyRange range,
         Stream output,
         IProgress<BulkProgress>? progress = null,
+        Action? onNoSnapshot = null,
         CancellationToken cancellationToken = default
     )
     {
@@ -86,7 +98,7 @@ internal static class FirecloudLines
         KeyRange[] ranges = [.. DatabaseKeys.Numbers.Select(database => range with { Database = database })];
         var records = Array
             .ConvertAll(ranges, each =>
-                FirecloudScans.ReadPagesAsync(client.Operations, each, null, withValues: true, isBulk: true)
+                FirecloudScans.ReadPagesAsync(client.Operations, each, null, ScanOptions.Bulk with { WithValues = true })
             )
             .Aggregate(AsyncEnumerable.Concat)
             .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
@@ -95,11 +107,16 @@ internal static class FirecloudLines
         async Task<long> RunAsync()
         {
             await WriteMarkerAsync(output, ExportMarkers.Begin, cancellationToken).ConfigureAwait(false);
-            var total = await FirecloudScans
-                .CountForProgressAsync(client.Operations, ranges, progress, cancellationToken)
+            KeyInterval[] intervals = [.. ranges.SelectMany(GetIntervals)];
+            var snapshot = await TrySnapshotAsync(client, intervals, range.IsReverse, onNoSnapshot, cancellationToken)
                 .ConfigureAwait(false);
+            var total = snapshot?.Length
+                ?? await FirecloudScans
+                    .CountForProgressAsync(client.Operations, ranges, progress, cancellationToken)
+                    .ConfigureAwait(false);
             var step = new ProgressStep("export", progress) { Total = total };
-            var count = await WriteAllAsync(client, records, output, step, cancellationToken).ConfigureAwait(false);
+            var count = await WriteAllAsync(client, snapshot?.ToAsyncEnumerable() ?? records, output, step, cancellationToken)
+                .ConfigureAwait(false);
             await WriteMarkerAsync(output, ExportMarkers.End, cancellationToken).ConfigureAwait(false);
             return count;
         }
@@ -131,6 +148,45 @@ internal static class FirecloudLines
         {
             throw new FirecloudRefusedException($"The collection cannot be salvaged. {e.Message} Delete the key.", e);
         }
+    }
+
+    // Returns the stored keys of a range in its order. An unbounded range of database 0 must not include the other databases.
+    private static IEnumerable<KeyInterval> GetIntervals(KeyRange range)
+    {
+        var parts = new RangeScope([], range.Database).GetParts(DatabaseKeys.ToKeys(range.Database, range.Remaining));
+        return range.IsReverse ? parts.Reverse() : parts;
+    }
+
+    // Returns null after any refusal. If its cause persists, the scan that replaces the snapshot reports it.
+    private static async Task<BackupRecord[]?> TrySnapshotAsync(
+        FirecloudClient client,
+        KeyInterval[] intervals,
+        bool isReverse,
+        Action? onNoSnapshot,
+        CancellationToken cancellationToken
+    )
+    {
+        var timeoutMs = (int)client.Operations.Timeout.TotalMilliseconds;
+        var reads = Array.ConvertAll(intervals, each => new RangeRequest(each, int.MaxValue, timeoutMs)
+        {
+            WithValues = true,
+            IsReverse = isReverse,
+            InAllDatabases = true,
+            IsBulk = true,
+        });
+        if (reads.Length == 0)
+            return [];
+        var request = reads[0].WithExtent(RangeExtent.Whole) with { Others = reads[1..] };
+        var response = await client.Ranges.ReadAsync(request, cancellationToken).ConfigureAwait(false);
+        cancellationToken.ThrowIfCancellationRequested();
+        if (response.Refusal is null)
+            return
+            [
+                .. response.Others.Prepend(response).SelectMany(each => each.Entries).Select(entry => BackupRecord.From(entry)),
+            ];
+        if (response.Refusal.Value.Reason != RefusalCode.PermissionDenied)
+            onNoSnapshot?.Invoke();
+        return null;
     }
 
     private static async Task WriteMarkerAsync(Stream output, ReadOnlyMemory<byte> marker, CancellationToken cancellationToken)

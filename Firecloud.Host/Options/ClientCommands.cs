@@ -9,6 +9,11 @@ namespace Firecloud.Host.Options;
 /// <summary>Provides the shared options and connection setup for the CLI commands that act as cluster clients.</summary>
 internal static class ClientCommands
 {
+    /// <summary>The note for a listing or an export whose keys were read at different instants.</summary>
+    public const string NoSnapshotNote =
+        "note: The range exceeds the limits of a snapshot, or a node runs an earlier release, so its keys were read at different "
+        + "instants. The result can contain a part of a concurrent transaction.";
+
     public static readonly Option<string[]> NodesOption = new("--node")
     {
         Description =

@@ -135,11 +135,15 @@ internal static partial class Printer
         else
         {
             output.Write(result.Succeeded ? "succeeded"u8 : "condition failed"u8);
+            var ranges = new Queue<TxnRangeResult>(result.Ranges);
             foreach (var (step, entry) in txn.GetBranch(result.Succeeded).Zip(result.Entries))
             {
                 var printsValue = entry is null || step.Operation.Kind is OperationKind.Get or OperationKind.Increment;
                 output.WriteByte((byte)'\n');
-                output.Write(printsValue ? EscapeValue(entry?.DisplayBytes, Absent) : "done"u8);
+                if (step.Range is not null)
+                    WriteRangeResult(output, ranges.Dequeue());
+                else
+                    output.Write(printsValue ? EscapeValue(entry?.DisplayBytes, Absent) : "done"u8);
             }
         }
         output.WriteByte((byte)'\n');
@@ -157,6 +161,14 @@ internal static partial class Printer
         e.IsOutcomeUnknown
             ? PrintFailure("unknown", e.Message, json, ExitCodes.Unknown)
             : PrintFailure("refused", e.Message, json, ExitCodes.Refused);
+
+    // Writes the number of keys, and then one line for each key that was read.
+    private static void WriteRangeResult(MemoryStream output, TxnRangeResult result)
+    {
+        output.Write(Encoding.ASCII.GetBytes($"{result.Count}"));
+        foreach (var (key, entry) in result.Entries)
+            output.Write([(byte)'\n', .. EscapeValue(key.Bytes, Absent), (byte)'\t', .. EscapeValue(entry.DisplayBytes, Absent)]);
+    }
 
     /// <summary>Prints escaped texts in aligned columns, followed by an empty line.</summary>
     public static void PrintTable(string[] titles, IEnumerable<string[]> rows)

@@ -54,7 +54,7 @@ internal static class WarmUp
             )
                 await Task.Delay(PollIntervalMs);
         }
-        var range = new RangeRequest(KeyInterval.All, 1, TimeoutMs) { WithValues = true };
+        var range = new RangeRequest(KeyInterval.All, 1, TimeoutMs) { WithValues = true, Extent = RangeExtent.Keys };
         if (isEnabled)
             await node.ReadRangeAsync(range, new Principal("warm-up", AccessLevel.Read, []), CancellationToken.None);
         await WaitForMembersAsync(node);

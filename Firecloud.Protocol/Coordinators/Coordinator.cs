@@ -440,6 +440,7 @@ internal sealed class Coordinator
         _context.Calls.HedgedReads is { MayNeedHedging: true } or { HasUnsent: true }
         || _context.DelayedAccepts.HasUnsent
         || !_context.HandOvers.IsIdle
+        || !_context.Marks.IsIdle
         || _limits.Gateway.Pacer is { IsPausing: true }
         || Proposer.Outbox.ToAll.Count > 0
         || Array.Exists(Gateway.Outbox, requests => requests.Count > 0);

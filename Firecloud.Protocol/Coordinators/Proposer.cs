@@ -242,6 +242,7 @@ internal sealed class Proposer
         _purger.OnTick();
         Context.ContendedKeys.OnTick(nowMs);
         Context.Agreement.OnTick();
+        Context.Marks.OnTick();
         Context.LockWaits.OnTick(nowMs);
         Context.DistributedLocks.OnTick(nowMs);
         Calls.Retransmit(

@@ -11,6 +11,15 @@ namespace Firecloud.Protocol.Messages;
 /// <param name="TimeoutMs">The time after which the node stops working on the request, in milliseconds.</param>
 internal sealed record RangeRequest(KeyInterval Interval, int Limit, int TimeoutMs)
 {
+    /// <summary>The first protocol version in which nodes take snapshots of ranges.</summary>
+    public const byte SnapshotVersion = 12;
+
+    /// <summary>The maximum number of intervals in one snapshot.</summary>
+    public const int MaxIntervals = 128;
+
+    // The factor by which a large read may exceed the timeout of an ordinary request.
+    private const long LargeTimeoutFactor = 6;
+
     /// <summary>Gets a value indicating whether the keys are read in descending order, starting at the interval's end.</summary>
     public bool IsReverse { get; init; }
 
@@ -43,6 +52,38 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     /// <summary>Gets a value indicating whether a client reads the stored keys of all databases, not only database 0.</summary>
     public bool InAllDatabases { get; init; }
 
+    /// <summary>Gets how much of the interval one response contains, and how consistent it is.</summary>
+    public RangeExtent Extent { get; init; }
+
+    /// <summary>Gets a value indicating whether the node may return the number of keys instead of the keys.</summary>
+    public bool IsCount { get; init; }
+
+    /// <summary>
+    /// Gets further intervals to read at the same instant. They share the timeout, the extent and the rights of this request.
+    /// </summary>
+    public IReadOnlyList<RangeRequest> Others { get; init; } = [];
+
+    /// <summary>Gets the transaction that reads the interval while it holds its locks, or null.</summary>
+    public RangeTransaction? Transaction { get; init; }
+
+    /// <summary>Gets a value indicating whether the response must show the interval at one instant.</summary>
+    public bool NeedsSnapshot =>
+        !InLeafOrder
+        && !WithStatistics
+        && !ReadsReservedKeys
+        && (Extent is RangeExtent.Large or RangeExtent.Whole || (Extent == RangeExtent.Page && !IsBulk));
+
+    /// <summary>Returns this request with an extent, and with a longer timeout if that extent is large.</summary>
+    public RangeRequest WithExtent(RangeExtent extent) =>
+        this with
+        {
+            Extent = extent,
+            TimeoutMs = extent < RangeExtent.Large ? TimeoutMs : int.CreateSaturating(LargeTimeoutFactor * TimeoutMs),
+        };
+
+    /// <summary>Returns this request and its <see cref="Others"/>.</summary>
+    public IEnumerable<RangeRequest> GetAll() => Others.Prepend(this);
+
     /// <summary>Gets a value indicating whether the request was created by <see cref="ForDeletionNotice"/>.</summary>
     public bool IsDeletionNotice => Limit == 0;
 
@@ -55,6 +96,33 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     /// <summary>Creates a request that returns only statistics. Its interval contains only the empty key.</summary>
     public static RangeRequest ForStatistics(int timeoutMs) => new(new([], [0]), 1, timeoutMs) { WithStatistics = true };
 }
+
+/// <summary>Specifies how much of an interval one response contains. The values are part of the wire format.</summary>
+internal enum RangeExtent : byte
+{
+    /// <summary>A snapshot of as many keys as a bounded amount of work finds.</summary>
+    Page = 0,
+
+    /// <summary>Like a page, but each key is read at an instant of its own, which needs no owner.</summary>
+    Keys = 1,
+
+    /// <summary>
+    /// Like <see cref="Keys"/>, for a node that holds marks on the interval and turns the pages into a snapshot.
+    /// </summary>
+    MarkedKeys = 2,
+
+    /// <summary>A snapshot of as many keys as the node's limits of memory and time allow.</summary>
+    Large = 3,
+
+    /// <summary>A snapshot of all keys up to the limit of the request, or a refusal.</summary>
+    Whole = 4,
+}
+
+/// <summary>Identifies the transaction for which a range is read.</summary>
+/// <param name="Locks">The IDs of its locks, for which the snapshot must not wait.</param>
+/// <param name="WaitPriority">See <see cref="TransactionStep.WaitPriority"/>.</param>
+/// <param name="HoldsRange">True to delay other writes into the range briefly, so that the transaction can catch up.</param>
+internal sealed record RangeTransaction(IReadOnlyList<TransactionId> Locks, long WaitPriority, bool HoldsRange);
 
 /// <summary>The response to a <see cref="RangeRequest"/>.</summary>
 /// <param name="Entries">
@@ -69,6 +137,31 @@ internal sealed record RangeResponse(IReadOnlyList<RangeEntry> Entries, KeyInter
 
     /// <summary>Gets the statistics if the request has asked for them and any keys were examined, otherwise null.</summary>
     public RangeStatistics? Statistics { get; init; }
+
+    /// <summary>Gets a value indicating whether all entries are from one instant.</summary>
+    public bool IsSnapshot { get; init; }
+
+    /// <summary>Gets the number of keys that were only counted, and are not among the entries.</summary>
+    public long Omitted { get; init; }
+
+    /// <summary>Gets the number of keys in the part of the interval that has been read.</summary>
+    public long Count => Omitted + Entries.Count;
+
+    /// <summary>Gets the responses to <see cref="RangeRequest.Others"/>.</summary>
+    public IReadOnlyList<RangeResponse> Others { get; init; } = [];
+
+    /// <summary>Gets a value indicating whether nothing was read, because an older transaction has locked a key.</summary>
+    public bool HasConflict { get; init; }
+
+    /// <summary>Gets a value indicating whether the replicas differed in their <see cref="RangeSlice.Promises"/>.</summary>
+    public bool HasUnequalPromises { get; init; }
+
+    /// <summary>Gets the refusal of a call that requires a snapshot, which a node of an earlier release cannot take.</summary>
+    public static OperationResult NeedsUpgrade { get; } =
+        OperationResult.Refused(
+            RefusalCode.BadRequest,
+            "Snapshots of ranges, and ranges in transactions, require Firecloud 1.3.0 on every node. Complete the upgrade."
+        );
 
     public static RangeResponse Refused(in OperationResult refusal) => new([], null) { Refusal = refusal };
 
@@ -148,6 +241,9 @@ internal sealed record RangeSliceRequest(
 {
     /// <summary>Gets a value indicating whether keys and bounds are ordered by hash bucket (<see cref="LeafOrder"/>).</summary>
     public bool InLeafOrder { get; init; }
+
+    /// <summary>Gets a value indicating whether the slice includes <see cref="RangeSlice.Promises"/>.</summary>
+    public bool WithPromises { get; init; }
 
     /// <summary>Gets the component that receives the requested slice of records.</summary>
     public SliceReader Reader { get; init; } = SliceReader.Client;
@@ -230,6 +326,9 @@ internal sealed record RangeSlice(
 {
     /// <summary>Gets the key counts of the responder's store at the time the slice was read.</summary>
     public KeyTotals Totals { get; init; }
+
+    /// <summary>Gets a hash of the ballots that the responder has promised, or null if it was not requested.</summary>
+    public ulong? Promises { get; init; }
 
     /// <inheritdoc cref="ReplicaResponse.GapNumber"/>
     public ulong GapNumber { get; init; }

@@ -46,6 +46,7 @@ internal static class CellMerge
         return new RangeResponse(entries, read.NullIfExhausted(remaining))
         {
             Statistics = responses.Select(response => response.Statistics).Aggregate(Add),
+            HasUnequalPromises = responses.Any(response => response.HasUnequalPromises),
         };
     }
 

@@ -35,6 +35,9 @@ internal sealed class RangeRead(
     // The maximum number of Merkle tree leaves to visit per round. The record limit alone would not bound a scan of empty leaves.
     private const int MaxLeavesPerRound = 4096;
 
+    private static readonly Operation PlainKeyRead = Operation.Get with { ReturnsExpiry = true };
+    private static readonly Operation MarkedKeyRead = PlainKeyRead with { Kind = OperationKind.Snapshot };
+
     private readonly List<RangeEntry> _entries = [];
     private KeyInterval? _remaining = GetFirstPart(request.Interval, request, scope, shards) is null ? null : request.Interval;
     private RangeStatistics? _statistics;
@@ -43,6 +46,7 @@ internal sealed class RangeRead(
     private int _maxSliceRecords = RangeSliceServer.MaxEntries;
     private int _requestedRecords;
     private long _bytes;
+    private bool _hasUnequalPromises;
 
     // The result of the latest round. An element is null if its key does not exist or if its get is still in flight.
     private RangeEntry?[] _merged = [];
@@ -55,7 +59,7 @@ internal sealed class RangeRead(
     public RangeOrder Order => new(request.IsReverse, request.InLeafOrder, shards);
 
     /// <summary>Gets the operation that reads a key whose value the replicas' slices do not determine.</summary>
-    public static Operation KeyRead { get; } = Operation.Get with { ReturnsExpiry = true };
+    public Operation KeyRead => IsMarked ? MarkedKeyRead : PlainKeyRead;
 
     /// <summary>Gets the originating single-cell request, or null if the read covers all cells.</summary>
     public CellRangeRequest? CellRequest { get; init; }
@@ -90,12 +94,15 @@ internal sealed class RangeRead(
         || _requestedRecords >= MaxRecords
         || _bytes >= MaxBytes;
 
+    private bool IsMarked => request.Extent == RangeExtent.MarkedKeys;
+
     private int MaxBytes => Math.Clamp(CellRequest?.MaxBytes ?? MaxResponseBytes, 1, MaxResponseBytes);
 
     /// <summary>Returns the approximate size of an entry in a response, in bytes.</summary>
     public static long GetSize(in RangeEntry entry) => EntryOverheadBytes + entry.Key.Length + (entry.Value?.Length ?? 0);
 
-    public RangeResponse CreateResponse() => new(_entries, _remaining) { Statistics = _statistics };
+    public RangeResponse CreateResponse() =>
+        new(_entries, _remaining) { Statistics = _statistics, HasUnequalPromises = _hasUnequalPromises };
 
     /// <summary>Returns the given interval, or null if it cannot contain a key that the client may read.</summary>
     public KeyInterval? NullIfExhausted(KeyInterval? unread) =>
@@ -112,6 +119,7 @@ internal sealed class RangeRead(
         return new(self, nonce, interval, request.IsReverse, maxRecords, content)
         {
             InLeafOrder = request.InLeafOrder,
+            WithPromises = IsMarked,
             Reader = request.IsBulk ? SliceReader.BulkClient : SliceReader.Client,
         };
     }
@@ -131,6 +139,7 @@ internal sealed class RangeRead(
         if (request.InLeafOrder)
             keys.RemoveAll(found => !scope.Contains(found.Key));
         Configuration = round.Configuration;
+        _hasUnequalPromises |= IsMarked && round.GetCountedSlices().DistinctBy(slice => slice.Promises).Count() > 1;
         _statistics = request.WithStatistics ? round.GetStatistics() : null;
         // The parts of the scope between the hidden intervals are usually empty, and must not enlarge or displace later slices.
         if (!request.InLeafOrder && keys.Count == 0 && last is null)

@@ -101,8 +101,17 @@ internal sealed class RangeReader(
     /// <param name="replyTo">The destination of the response.</param>
     /// <param name="flow">The flow to which the read is charged. The read ends early if the flow is closed.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    public void OnRequest(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long nowMs) =>
-        Start(new RangeRead(LimitTimeout(request), scope, replyTo, flow, nowMs, Shards), nowMs);
+    public void OnRequest(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long nowMs)
+    {
+        if (Admit(request, scope, replyTo, flow, nowMs) is { } read)
+            Start(read, nowMs);
+    }
+
+    /// <summary>Validates and counts a read, which the caller must end with <see cref="Respond"/>.</summary>
+    /// <returns>The read, or null if it has been refused.</returns>
+    /// <inheritdoc cref="OnRequest" path="/param"/>
+    public RangeRead? Admit(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long nowMs) =>
+        new RangeRead(LimitTimeout(request), scope, replyTo, flow, nowMs, Shards) is var read && TryAdmit(read) ? read : null;
 
     /// <summary>Starts a read of only the keys that the local cell stores.</summary>
     /// <param name="request">The request of a node, which has authorized the read.</param>
@@ -112,7 +121,9 @@ internal sealed class RangeReader(
     public void OnCellRequest(CellRangeRequest request, ReplyTarget replyTo, Flow flow, long nowMs)
     {
         var scope = RangeScope.FromIntervals(request.Scope);
-        Start(new RangeRead(LimitTimeout(request.Request), scope, replyTo, flow, nowMs, Shards) { CellRequest = request }, nowMs);
+        var read = new RangeRead(LimitTimeout(request.Request), scope, replyTo, flow, nowMs, Shards) { CellRequest = request };
+        if (TryAdmit(read))
+            Start(read, nowMs);
     }
 
     /// <summary>Ends a read and emits its response.</summary>
@@ -235,15 +246,23 @@ internal sealed class RangeReader(
     // All connections of a principal count as one client.
     private static Requester GetClient(RangeRead read) => new(Address: null, read.Flow.Principal, IsTrusted: false);
 
-    private void Start(RangeRead read, long nowMs)
+    private bool TryAdmit(RangeRead read)
     {
-        if (GetRefusal(read.Request, GetClient(read)) is { } refusal)
+        var client = GetClient(read);
+        if (
+            read.Request.GetAll().Select(request => GetRefusal(request, client)).FirstOrDefault(r => r is not null) is { } refusal
+        )
         {
             Emit(read, RangeResponse.Refused(refusal));
-            return;
+            return false;
         }
+        _quota.Acquire(client);
+        return true;
+    }
+
+    private void Start(RangeRead read, long nowMs)
+    {
         _reads.Add(read);
-        _quota.Acquire(GetClient(read));
         Continue(read, nowMs);
     }
 

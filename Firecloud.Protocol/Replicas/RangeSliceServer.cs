@@ -1,4 +1,6 @@
 using System.Buffers.Binary;
+using System.IO.Hashing;
+using System.Runtime.InteropServices;
 using System.Security.Cryptography;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -82,7 +84,22 @@ internal static class RangeSliceServer
         {
             Totals = store.Totals with { Locked = store.Totals.Locked + marks.Count },
             GapNumber = marks.GapNumber,
+            Promises = request.WithPromises ? HashPromises(store, configuration) : null,
         };
+    }
+
+    private static ulong HashPromises(IRecordStore store, Configuration configuration)
+    {
+        var hash = 0UL;
+        for (var shard = 0; shard < configuration.Shards; shard++)
+        {
+            if (!configuration.Placement.Opens(shard))
+                continue;
+            var promised = store.GetPromised(shard);
+            ReadOnlySpan<ulong> fields = [promised.Epoch, promised.Round, (ulong)promised.Node, promised.Boot];
+            hash = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(fields), (long)hash);
+        }
+        return hash;
     }
 
     private static RangeSlice ReadRecords(

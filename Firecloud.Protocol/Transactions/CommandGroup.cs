@@ -283,7 +283,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             }
             if (phases.Current != Phase.Evaluation)
             {
-                if (phases.Current.Requests[0].Operation.Kind is OperationKind.Lock or OperationKind.Peek)
+                if (phases.Current.Requests is [(_, { Kind: OperationKind.Lock or OperationKind.Peek }), ..])
                     phases.Current.Filter = Workspace.Filter;
                 yield return phases.Current;
             }
@@ -297,6 +297,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             }
             else
             {
+                Workspace.OnRead(transaction);
                 var areGuessesConfirmed = guessingAttempt == transaction.Attempts && Workspace.TryConfirmGuesses();
                 if (areGuessesConfirmed)
                     continue;

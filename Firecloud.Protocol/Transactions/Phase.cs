@@ -2,6 +2,7 @@
 // stores their results in it, and then advances the iterator. The simulator therefore runs the same code as the client.
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
@@ -25,6 +26,12 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     public static readonly Phase LongOperation = new([], 0);
 
     public IReadOnlyList<(Key Key, Operation Operation)> Requests => requests;
+
+    /// <summary>Gets the range that the host must read instead of sending requests, or null.</summary>
+    public RangeRequest? Range { get; init; }
+
+    /// <summary>Gets or sets the response to <see cref="Range"/>.</summary>
+    public RangeResponse? RangeResult { get; set; }
 
     /// <inheritdoc cref="PendingRequest.Fences"/>
     public UnknownWrite? Fences { get; private init; }

@@ -5,6 +5,7 @@
 //
 // An owner that has a commit log responds to the reads speculatively, and validates them when it logs the commit. See
 // docs/internals/commit-log.md.
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
@@ -37,6 +38,18 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// Gets the transaction's keys. The caller runs its operations on them during <see cref="Phase.Evaluation"/>.
     /// </summary>
     public List<TransactionKey> Keys { get; } = [.. keys];
+
+    /// <summary>
+    /// Gets the ranges that the transaction reads. They are read at one instant between the last lock and the first check, which
+    /// is when the transaction takes effect.
+    /// </summary>
+    public IReadOnlyList<RangeRequest> Ranges { get; internal set; } = [];
+
+    /// <summary>Gets the contents of <see cref="Ranges"/> for the current evaluation, without the transaction's writes.</summary>
+    public IReadOnlyList<RangeResponse> RangeResults { get; internal set; } = [];
+
+    /// <summary>Gets or sets how often the ranges have been read.</summary>
+    internal int RangeReadCount { get; set; }
 
     /// <summary>Gets the latest attempt. There is one as soon as <see cref="Run"/> has yielded a phase.</summary>
     public TransactionAttempt? Attempt { get; private set; }
@@ -78,6 +91,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// <summary>Gets or sets the key on which the last attempt conflicted with an older transaction.</summary>
     internal TransactionKey? BlockedKey { get; set; }
 
+    /// <summary>Gets or sets a value indicating whether the last attempt met an older lock in one of its ranges.</summary>
+    internal bool IsBlockedInRange { get; set; }
+
     internal bool IsReadOnly { get; private set; } = !Array.Exists(keys, key => key.MayWrite);
 
     internal int LockExtensionMs { get; set; }
@@ -101,6 +117,15 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
                 $"The transaction has {count} keys, but the limit is {MaxKeys}. Nothing was written. Split it into smaller ones."
             );
 
+    /// <summary>Returns a refusal if a transaction reads too many ranges, or null if the count is within the limit.</summary>
+    public static OperationResult? ValidateRangeCount(int count) =>
+        count <= RangeRequest.MaxIntervals
+            ? null
+            : OperationResult.Refused(
+                RefusalCode.BadRequest,
+                $"The transaction reads {count} ranges, but the limit is {RangeRequest.MaxIntervals}. Nothing was written."
+            );
+
     /// <summary>Raises the timeout, measured from the start of the transaction, to at least the given value.</summary>
     public void ExtendTimeout(int minTimeoutMs) => _timeoutMs = Math.Max(_timeoutMs, minTimeoutMs);
 
@@ -119,12 +144,23 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     }
 
     /// <summary>
+    /// Replaces <see cref="Ranges"/>. Like the other overload, this makes the attempt repeat the evaluation phase.
+    /// </summary>
+    public void Acquire(RangeRequest[] ranges)
+    {
+        Attempt!.Reacquire();
+        Ranges = ranges;
+        if (ValidateRangeCount(ranges.Length) is { } refusal)
+            Abort(refusal);
+    }
+
+    /// <summary>
     /// Runs the transaction by yielding phases for the caller to execute. In the evaluation phase, the caller applies its
     /// operations to the keys. That phase is repeated if the commit fails.
     /// </summary>
     public IEnumerable<Phase> Run()
     {
-        Result = ValidateKeyCount(keys.Length);
+        Result = ValidateKeyCount(keys.Length) ?? ValidateRangeCount(Ranges.Count);
         while (TryContinue() && Attempts < MaxAttempts)
         {
             IsReadOnly = !Keys.Exists(key => key.MayWrite);

@@ -1,4 +1,5 @@
 using Firecloud.Common.Primitives;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
@@ -18,6 +19,8 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
 
     // Larger reads and checks are divided into several phases, because a gateway limits the number of its pending requests.
     private const int MaxKeysPerPhase = 4096;
+
+    private const int MaxOptimisticRangeReads = 2;
 
     private State _state = State.Acquiring;
     private readonly int _firstLockTimeoutMs = transaction.LockTimeoutMs;
@@ -53,7 +56,9 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     public long RemainingUntilCommitMs => transaction.RemainingUntilCommitMs;
 
     // Decides whether the keys acquired so far can commit through the log. An owner may still grant only replicated locks.
-    private bool MaySpeculate => transaction.PreferredMode == CommitMode.Log && Parts.Count == 1 && IsInOneCell();
+    // A snapshot does not see locks in memory, so a transaction that reads ranges needs replicated ones.
+    private bool MaySpeculate =>
+        transaction is { PreferredMode: CommitMode.Log, Ranges.Count: 0 } && Parts.Count == 1 && IsInOneCell();
 
     public IEnumerable<Phase> Run()
     {
@@ -123,6 +128,8 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         }
         key.IsAcquired = key.MayBeLocked;
     }
+
+    public void Reacquire() => Become(State.Acquiring);
 
     public void BeginCommit() => Become(State.Committing);
 
@@ -317,7 +324,16 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
 
     private IEnumerable<Phase> ReadAndCheck()
     {
-        // First wait for the key that blocked the last attempt. This cannot deadlock, because no other lock is held yet.
+        // First wait for the lock that blocked the last attempt. This cannot deadlock, because no other lock is held yet.
+        if (transaction.IsBlockedInRange)
+        {
+            transaction.IsBlockedInRange = false;
+            var wait = CreateRangeRead(locks: []);
+            yield return wait;
+            OnRangesRead(wait.RangeResult!);
+            if (HasFailed)
+                yield break;
+        }
         if (transaction.BlockedKey is { NeedsLock: true } blocked)
         {
             transaction.BlockedKey = null;
@@ -338,15 +354,52 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         }
         if (!HasFailed)
             SelectMode();
+        var readsRanges = transaction.Ranges.Count > 0;
+        if (!HasFailed && readsRanges)
+        {
+            var snapshot = CreateRangeRead([.. Parts.Select(part => part.Lock?.Id).OfType<TransactionId>()]);
+            yield return snapshot;
+            OnRangesRead(snapshot.RangeResult!);
+        }
         var defersValidation = Mode == CommitMode.Log && !transaction.NeedsValidatedReads;
         // A transaction on one key takes effect at its confirmed read or replicated lock, and so needs no check.
-        if (!HasFailed && !defersValidation && all is not [{ Read.IsSpeculative: false }])
+        if (!HasFailed && !defersValidation && (readsRanges || all is not [{ Read.IsSpeculative: false }]))
         {
             foreach (var phase in Check(all))
                 yield return phase;
         }
         if (!HasFailed)
             Become(defersValidation ? State.Speculative : State.Validated);
+    }
+
+    private Phase CreateRangeRead(TransactionId[] locks)
+    {
+        // Writes that depend on a busy range need other keys each time, unless the range stands still for a moment.
+        var holdsRange = locks.Length > 0 && ++transaction.RangeReadCount > MaxOptimisticRangeReads;
+        var timeoutMs = (int)Math.Clamp(RemainingUntilCommitMs, 1, int.MaxValue);
+        return new Phase([], timeoutMs)
+        {
+            IsCancellable = true,
+            Range = transaction.Ranges[0] with
+            {
+                TimeoutMs = timeoutMs,
+                Extent = RangeExtent.Whole,
+                Others = [.. transaction.Ranges.Skip(1)],
+                Transaction = new RangeTransaction(locks, locks.Length > 0 ? priority : TransactionStep.AlwaysWaits, holdsRange),
+            },
+        };
+    }
+
+    private void OnRangesRead(RangeResponse response)
+    {
+        transaction.RangeResults = [response, .. response.Others];
+        transaction.IsBlockedInRange = response.HasConflict;
+        if (response.Refusal is { } refusal)
+            transaction.Result ??= refusal;
+        else if (response.HasConflict)
+            transaction.ExtendTimeout(transaction.ContendedTimeoutMs);
+        if (response.Refusal is not null || response.HasConflict)
+            Fail();
     }
 
     // The locks that the owners have granted determine the mode. An attempt that has both kinds cannot commit.

@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
@@ -41,6 +42,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private long _commitBytes;
     private long _treeBytes; // The size of the changed B-trees' nodes that are not stored as separate pages.
     private TreeEvaluator? _trees;
+    private WorkspaceRanges? _ranges;
     private int _writeCount;
 
     /// <summary>
@@ -102,6 +104,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     internal bool IsFull =>
         _entries.Count > Transaction.MaxKeys
         || _guesses.Count > CommandGroup.MaxCommands
+        || _ranges?.Count > RangeRequest.MaxIntervals
         || TreeFailure is not null
         || _commitBytes + ((_writeCount + 1L) * CommitRecord.MaxWriteOverheadBytes) > _limits.MaxLoggedBytes;
 
@@ -111,7 +114,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// </summary>
     internal bool CrossesParts { get; private set; }
 
-    internal bool HasGuesses => _guesses.Count > 0;
+    internal bool HasGuesses => _guesses.Count > 0 || _ranges?.HasGuesses == true;
 
     /// <summary>Gets a value indicating whether a WATCH condition was checked on a key that does not exist.</summary>
     internal bool WatchesAbsentKey { get; private set; }
@@ -195,6 +198,17 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             NeedsLock |= entry.Changes.ChangedTree is not null || operation.IsPop || ValueKinds.IsTree(before.ValueKind);
         }
         return fetch;
+    }
+
+    /// <summary>Returns the keys of a range in ascending order, as the commands so far have left them.</summary>
+    public IEnumerable<Key> ListKeys(KeyInterval range)
+    {
+        var stored = (_ranges ??= new()).List(range).Select(entry => (entry.Key, true));
+        var changed = _entries.Values.Where(entry => entry.HasChanges && range.Contains(entry.Key.Span));
+        return new RangeOrder(IsReverse: false, IsByLeaf: false, Shards: 0)
+            .Overlay(stored, changed.Select(entry => (entry.Key, entry.Changes.Current.Value is not null)))
+            .Where(item => item.Value)
+            .Select(item => item.Key);
     }
 
     /// <summary>Returns true if a key has been written since WATCH read the given state.</summary>
@@ -304,6 +318,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             _clockUncertaintyMs = key.Read.ClockUncertaintyMs;
         }
         _guesses.Clear();
+        _ranges?.Reset();
         _commitBytes = 0;
         _treeBytes = 0;
         _writeCount = 0;
@@ -361,13 +376,22 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return hasUsedCache;
     }
 
-    internal void AcquireGuesses(Transaction transaction) => _guesses.ForEach(guess => transaction.Acquire(guess.Entry));
+    /// <inheritdoc cref="WorkspaceRanges.OnRead"/>
+    internal void OnRead(Transaction transaction) => _ranges?.OnRead(transaction);
+
+    internal void AcquireGuesses(Transaction transaction)
+    {
+        _guesses.ForEach(guess => transaction.Acquire(guess.Entry));
+        _ranges?.Acquire(transaction);
+    }
 
     /// <summary>
     /// Returns true if every guessed key state matches the state that was later read. The speculative changes are then kept.
     /// </summary>
     internal bool TryConfirmGuesses()
     {
+        if (_ranges?.AreConfirmed == false)
+            return false;
         if (!_guesses.TrueForAll(guess => context.Rules.Groups.IsGuessRight(guess.Changes.Initial, guess.Entry.Read)))
             return false;
         foreach (var (entry, changes) in _guesses)
@@ -385,6 +409,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return _writeCount > Transaction.MaxKeys
                 ? $"The transaction writes more than the limit of {Transaction.MaxKeys} keys. {Remedy}"
             : _entries.Count > MaxKeys ? $"The transaction uses more than the limit of {MaxKeys} keys. {Remedy}"
+            : _ranges?.Count > RangeRequest.MaxIntervals
+                ? $"The transaction lists more than the limit of {RangeRequest.MaxIntervals} ranges."
             : _limits.ValidateCommit(_commitBytes);
     }
 

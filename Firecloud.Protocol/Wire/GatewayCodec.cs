@@ -330,7 +330,7 @@ internal static class GatewayCodec
             case OperationKind.Pull:
                 writer.WriteVarint(((PullOperation)operation).MoveEpoch);
                 break;
-            case >= OperationKind.Lock:
+            case >= OperationKind.Lock and <= OperationKind.Finish:
                 TransactionCodec.Write(writer, operation);
                 break;
         }
@@ -419,9 +419,9 @@ internal static class GatewayCodec
         var kinds = reader.ReadByte();
         var kind = (OperationKind)(kinds & ~ValueKindBits.Mask);
         var valueKind = ValueKindBits.ReadAfterFlags(ref reader, kinds);
-        if (kind is < OperationKind.Get or > OperationKind.Commit)
+        if (kind is < OperationKind.Get or > OperationKind.Snapshot)
             throw new MalformedBytesException(
-                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Commit}."
+                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Snapshot}."
             );
         var flags = reader.ReadByte();
         var value = reader.ReadOptionalBytes();
@@ -465,7 +465,7 @@ internal static class GatewayCodec
             FreesSpace =
                 (flags & FreesSpace) != 0
                 && kind is OperationKind.Put or OperationKind.CompareVersionAndSet or OperationKind.Commit,
-            ReturnsExpiry = (flags & ReturnsExpiry) != 0 && kind == OperationKind.Get,
+            ReturnsExpiry = (flags & ReturnsExpiry) != 0 && kind is OperationKind.Get or OperationKind.Snapshot,
             Value = kind is OperationKind.Get or OperationKind.Delete or OperationKind.Increment ? null : value,
             ExpiresFromNow = (flags & ExpiresFromNow) != 0 && hasExpiry,
             IsLease = (flags & IsLease) != 0 && hasExpiry,

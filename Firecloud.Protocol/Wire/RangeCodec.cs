@@ -16,6 +16,7 @@ internal static class RangeCodec
     private const byte HasMissingShards = 16;
     private const byte InLeafOrder = 32;
     private const byte IsBulk = 64;
+    private const byte WithPromises = 8; // Only in a range slice request.
     private const byte HasLeadHash = 128; // Only in a range slice request.
     private const byte InAllDatabases = 128; // Only in a range request.
 
@@ -28,11 +29,19 @@ internal static class RangeCodec
     private const byte IsSame = 4;
     private const byte HasLastSkipped = 8;
     private const byte IsErasing = 16;
+    private const byte HasPromises = 32;
 
     // The flag bits of a range response.
     private const byte HasRemaining = 1;
     private const byte IsRefused = 2;
     private const byte HasStatistics = 4;
+    private const byte IsSnapshot = 8;
+    private const byte HasConflict = 16;
+    private const byte HasUnequalPromises = 32;
+
+    // The flag bits of the options that may follow a range request.
+    private const byte IsCount = 1;
+    private const byte HasTransaction = 2;
 
     // The flag bits of range statistics.
     private const byte IsCurrent = 1;
@@ -46,6 +55,65 @@ internal static class RangeCodec
     private const byte HasExpiry = 16;
 
     public static void Write(ByteWriter writer, RangeRequest request)
+    {
+        WriteKeys(writer, request);
+        WriteOptions(writer, request);
+    }
+
+    public static RangeRequest ReadRequest(ref ByteReader reader)
+    {
+        var request = ReadKeys(ref reader);
+        return ReadOptions(ref reader, request);
+    }
+
+    public static void Write(ByteWriter writer, RangeTransaction transaction)
+    {
+        writer.WriteInt32(transaction.Locks.Count);
+        foreach (var id in transaction.Locks)
+            id.Write(writer);
+        writer.WriteSigned(transaction.WaitPriority);
+        writer.WriteByte(transaction.HoldsRange ? (byte)1 : (byte)0);
+    }
+
+    public static RangeTransaction ReadTransaction(ref ByteReader reader)
+    {
+        var locks = new TransactionId[ReadOtherCount(ref reader, isNested: false)];
+        for (var i = 0; i < locks.Length; i++)
+            locks[i] = TransactionId.Read(ref reader);
+        return new RangeTransaction(locks, reader.ReadSigned(), reader.ReadFlags(1) != 0);
+    }
+
+    // The options end their message. A node of version 11 receives none, and responds with a page that is no snapshot.
+    private static void WriteOptions(ByteWriter writer, RangeRequest request)
+    {
+        if (request.Extent == RangeExtent.Page || writer.MaxVersion < RangeRequest.SnapshotVersion)
+            return;
+        writer.WriteByte((byte)request.Extent);
+        writer.WriteByte((byte)((request.IsCount ? IsCount : 0) | (request.Transaction is null ? 0 : HasTransaction)));
+        if (request.Transaction is { } transaction)
+            Write(writer, transaction);
+        writer.WriteInt32(request.Others.Count);
+        foreach (var other in request.Others)
+        {
+            WriteKeys(writer, other);
+            writer.WriteByte(other.IsCount ? IsCount : (byte)0);
+        }
+    }
+
+    private static RangeRequest ReadOptions(ref ByteReader reader, RangeRequest request)
+    {
+        if (reader.AtEnd)
+            return request;
+        var extent = (RangeExtent)reader.ReadEnum((byte)RangeExtent.Whole);
+        var flags = reader.ReadFlags(IsCount | HasTransaction);
+        var transaction = (flags & HasTransaction) != 0 ? ReadTransaction(ref reader) : null;
+        var others = new RangeRequest[ReadOtherCount(ref reader, isNested: false)];
+        for (var i = 0; i < others.Length; i++)
+            others[i] = ReadKeys(ref reader) with { IsCount = reader.ReadFlags(IsCount) != 0 };
+        return request with { Extent = extent, IsCount = (flags & IsCount) != 0, Transaction = transaction, Others = others };
+    }
+
+    private static void WriteKeys(ByteWriter writer, RangeRequest request)
     {
         Write(writer, request.Interval);
         writer.WriteInt32(request.Limit);
@@ -64,7 +132,7 @@ internal static class RangeCodec
             writer.WriteBytes(bits);
     }
 
-    public static RangeRequest ReadRequest(ref ByteReader reader)
+    private static RangeRequest ReadKeys(ref ByteReader reader)
     {
         var request = new RangeRequest(ReadInterval(ref reader), reader.ReadInt32(), reader.ReadInt32());
         var flags = reader.ReadFlags(
@@ -94,9 +162,13 @@ internal static class RangeCodec
             writer.WriteInt32(refusal.VotesNeeded);
             return;
         }
-        writer.WriteByte(
-            (byte)((response.Remaining is null ? 0 : HasRemaining) | (response.Statistics is null ? 0 : HasStatistics))
-        );
+        var flags =
+            (response.Remaining is null ? 0 : HasRemaining)
+            | (response.Statistics is null ? 0 : HasStatistics)
+            | (response.IsSnapshot && writer.MaxVersion >= RangeRequest.SnapshotVersion ? IsSnapshot : 0)
+            | (response.HasConflict ? HasConflict : 0)
+            | (response.HasUnequalPromises ? HasUnequalPromises : 0);
+        writer.WriteByte((byte)flags);
         if (response.Statistics is { } statistics)
         {
             writer.WriteVarint(statistics.LowestEpoch);
@@ -109,21 +181,36 @@ internal static class RangeCodec
             Write(writer, response.Remaining);
         writer.WriteInt32(response.Entries.Count);
         foreach (var entry in response.Entries)
-        {
-            Write(
-                writer,
-                new SliceEntry(entry.Key, entry.Version, entry.Version, false, false, entry.ExpiresAt, entry.Value)
-                {
-                    LeaseMs = entry.LeaseMs,
-                    ValueKind = entry.ValueKind,
-                }
-            );
-        }
+            Write(writer, entry);
+        if ((flags & IsSnapshot) == 0)
+            return;
+        writer.WriteSigned(response.Omitted);
+        writer.WriteInt32(response.Others.Count);
+        foreach (var other in response.Others)
+            Write(writer, other);
     }
 
-    public static RangeResponse ReadResponse(ref ByteReader reader)
+    public static void Write(ByteWriter writer, in RangeEntry entry) =>
+        Write(
+            writer,
+            new SliceEntry(entry.Key, entry.Version, entry.Version, false, false, entry.ExpiresAt, entry.Value)
+            {
+                LeaseMs = entry.LeaseMs,
+                ValueKind = entry.ValueKind,
+            }
+        );
+
+    public static RangeEntry ReadRangeEntry(ref ByteReader reader)
     {
-        var flags = reader.ReadFlags(HasRemaining | IsRefused | HasStatistics);
+        var entry = ReadEntry(ref reader);
+        return new RangeEntry(entry.Key, entry.Modified, entry.ValueKind, entry.Value, entry.ExpiresAt, entry.LeaseMs);
+    }
+
+    public static RangeResponse ReadResponse(ref ByteReader reader) => ReadResponse(ref reader, isNested: false);
+
+    private static RangeResponse ReadResponse(ref ByteReader reader, bool isNested)
+    {
+        var flags = reader.ReadFlags(HasRemaining | IsRefused | HasStatistics | IsSnapshot | HasConflict | HasUnequalPromises);
         if ((flags & IsRefused) != 0)
         {
             var reason = (RefusalCode)reader.ReadEnum((byte)RefusalCode.PermissionDenied);
@@ -134,12 +221,26 @@ internal static class RangeCodec
         var remaining = (flags & HasRemaining) != 0 ? ReadInterval(ref reader) : null;
         var entries = new RangeEntry[reader.ReadCount(MinEntryBytes)];
         for (var i = 0; i < entries.Length; i++)
+            entries[i] = ReadRangeEntry(ref reader);
+        var omitted = (flags & IsSnapshot) != 0 ? reader.ReadSigned() : 0;
+        var others = (flags & IsSnapshot) != 0 ? new RangeResponse[ReadOtherCount(ref reader, isNested)] : [];
+        for (var i = 0; i < others.Length; i++)
+            others[i] = ReadResponse(ref reader, isNested: true);
+        return new RangeResponse(entries, remaining)
         {
-            var entry = ReadEntry(ref reader);
-            entries[i] = new RangeEntry(entry.Key, entry.Modified, entry.ValueKind, entry.Value, entry.ExpiresAt, entry.LeaseMs);
-        }
-        return new RangeResponse(entries, remaining) { Statistics = statistics };
+            Statistics = statistics,
+            IsSnapshot = (flags & IsSnapshot) != 0,
+            HasConflict = (flags & HasConflict) != 0,
+            HasUnequalPromises = (flags & HasUnequalPromises) != 0,
+            Omitted = omitted,
+            Others = others,
+        };
     }
+
+    private static int ReadOtherCount(ref ByteReader reader, bool isNested) =>
+        reader.ReadCount(2) is var count && count < (isNested ? 1 : RangeRequest.MaxIntervals)
+            ? count
+            : throw new MalformedBytesException($"A snapshot has more than {RangeRequest.MaxIntervals} intervals.");
 
     private static RangeStatistics ReadStatistics(ref ByteReader reader)
     {
@@ -154,22 +255,25 @@ internal static class RangeCodec
     public static void Write(ByteWriter writer, CellRangeRequest request)
     {
         writer.WriteFixed64(request.Nonce);
-        Write(writer, request.Request);
+        WriteKeys(writer, request.Request);
         writer.WriteInt32(request.Scope.Count);
         foreach (var part in request.Scope)
             Write(writer, part);
         writer.WriteString(request.Principal);
         writer.WriteInt32(request.MaxBytes);
+        WriteOptions(writer, request.Request);
     }
 
     public static CellRangeRequest ReadCellRequest(ref ByteReader reader)
     {
         var nonce = reader.ReadFixed64();
-        var request = ReadRequest(ref reader);
+        var request = ReadKeys(ref reader);
         var scope = new KeyInterval[reader.ReadCount(2)];
         for (var i = 0; i < scope.Length; i++)
             scope[i] = ReadInterval(ref reader);
-        return new CellRangeRequest(nonce, request, scope, reader.ReadString(), reader.ReadInt32());
+        var principal = reader.ReadString();
+        var maxBytes = reader.ReadInt32();
+        return new CellRangeRequest(nonce, ReadOptions(ref reader, request), scope, principal, maxBytes);
     }
 
     public static void Write(ByteWriter writer, CellRangeResponse response)
@@ -208,6 +312,7 @@ internal static class RangeCodec
             (request.IsReverse ? IsReverse : 0)
             | (request.InLeafOrder ? InLeafOrder : 0)
             | ((request.FollowingSlices << 1) & FollowingSlices)
+            | (request.WithPromises ? WithPromises : 0)
             | (request.LeadHash is null ? 0 : HasLeadHash);
         writer.WriteByte((byte)flags);
         writer.WriteInt32(request.MaxRecords);
@@ -223,12 +328,13 @@ internal static class RangeCodec
         var from = reader.ReadMember();
         var nonce = reader.ReadFixed64();
         var interval = ReadInterval(ref reader);
-        var flags = reader.ReadFlags(IsReverse | FollowingSlices | InLeafOrder | HasLeadHash);
+        var flags = reader.ReadFlags(IsReverse | FollowingSlices | InLeafOrder | WithPromises | HasLeadHash);
         var maxRecords = reader.ReadInt32();
         var content = (RangeSliceContent)reader.ReadEnum((byte)RangeSliceContent.Records);
         return new RangeSliceRequest(from, nonce, interval, (flags & IsReverse) != 0, maxRecords, content)
         {
             InLeafOrder = (flags & InLeafOrder) != 0,
+            WithPromises = (flags & WithPromises) != 0,
             FollowingSlices = (flags & FollowingSlices) >> 1,
             Reader = (SliceReader)reader.ReadEnum((byte)SliceReader.Reconfigurator),
             SkippedShards = new ShardSet(reader.ReadOptionalBytes()),
@@ -247,7 +353,8 @@ internal static class RangeCodec
             | (slice.Hash is null ? 0 : HasRecords)
             | (slice.IsSame ? IsSame : 0)
             | (slice.LastSkipped is null ? 0 : HasLastSkipped)
-            | (slice.IsErasing ? IsErasing : 0);
+            | (slice.IsErasing ? IsErasing : 0)
+            | (slice.Promises is null ? 0 : HasPromises);
         writer.WriteByte((byte)flags);
         if (slice.Hash is { } hash)
         {
@@ -262,6 +369,8 @@ internal static class RangeCodec
             writer.WriteKey(key);
         slice.Totals.Write(writer);
         writer.WriteVarint(slice.GapNumber);
+        if (slice.Promises is { } promises)
+            writer.WriteFixed64(promises);
     }
 
     public static RangeSlice ReadSlice(ref ByteReader reader)
@@ -270,7 +379,7 @@ internal static class RangeCodec
         var epoch = reader.ReadEpoch();
         var nonce = reader.ReadFixed64();
         var crashVector = ReplicaCodec.ReadCrashVector(ref reader);
-        var flags = reader.ReadFlags(HasMore | HasRecords | IsSame | HasLastSkipped | IsErasing);
+        var flags = reader.ReadFlags(HasMore | HasRecords | IsSame | HasLastSkipped | IsErasing | HasPromises);
         var entries =
             (flags & HasRecords) != 0
                 ? Array.ConvertAll(RecoveryCodec.ReadRecords(ref reader), r => SliceEntry.FromRecord(r.Key, r.Stored))
@@ -285,6 +394,7 @@ internal static class RangeCodec
             LastSkipped = (flags & HasLastSkipped) != 0 ? reader.ReadKey() : null,
             Totals = KeyTotals.Read(ref reader),
             GapNumber = reader.ReadVarint(),
+            Promises = (flags & HasPromises) != 0 ? reader.ReadFixed64() : null,
         };
     }
 

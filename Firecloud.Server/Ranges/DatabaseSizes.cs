@@ -10,7 +10,7 @@ internal static class DatabaseSizes
     /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
     public static async Task<bool> IsCheapAsync(UserRanges ranges, int maxKeys)
     {
-        var (count, remaining) = await ranges.WithDatabase(null).CountAsync(DatabaseKeys.Interval, maxKeys + 1, isReverse: false);
+        var (count, remaining) = await ranges.WithDatabase(null).CountAsync(DatabaseKeys.Interval, maxKeys + 1, RangeExtent.Keys);
         return count <= maxKeys && remaining is null;
     }
 
@@ -32,7 +32,11 @@ internal static class DatabaseSizes
 
         async Task AddAsync(UserRanges source, KeyInterval interval)
         {
-            await foreach (var entry in source.ReadPagesAsync(interval, UserRanges.NoLimit).SelectMany(page => page.Entries))
+            await foreach (
+                var entry in source
+                    .ReadPagesAsync(interval, UserRanges.NoLimit, RangeExtent.Keys)
+                    .SelectMany(page => page.Entries)
+            )
             {
                 var database = DatabaseKeys.GetNumber(entry.Key.Span);
                 sizes[database].Keys++;

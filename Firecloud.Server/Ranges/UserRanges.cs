@@ -87,15 +87,19 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <remarks>The limit also bounds the number of pages, so the sequence can end before the limit is reached.</remarks>
     /// <param name="interval">The keys to read.</param>
     /// <param name="limit">The maximum number of keys in all pages together, at least 1.</param>
+    /// <param name="extent">How much one page contains, and how consistent it is.</param>
     /// <param name="isReverse">True to read in descending order.</param>
     /// <param name="withValues">True to read the values.</param>
     /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
     public IAsyncEnumerable<RangeResponse> ReadPagesAsync(
         KeyInterval interval,
         long limit,
+        RangeExtent extent,
         bool isReverse = false,
         bool withValues = false
-    ) => ReadResponsesAsync(interval, limit, NoLimit, isReverse, withValues).Select(ThrowIfRefused);
+    ) =>
+        ReadResponsesAsync(CreateRequest(interval, extent) with { IsReverse = isReverse, WithValues = withValues }, limit)
+            .Select(ThrowIfRefused);
 
     /// <summary>Reads the first keys of a range. Fewer keys than the limit are returned only if the range has no more.</summary>
     /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
@@ -104,7 +108,15 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         var entries = new List<RangeEntry>();
         for (var remaining = interval; remaining is not null && entries.Count < limit; )
         {
-            var page = ThrowIfRefused(await ReadPageAsync(remaining, limit - entries.Count, isReverse, withValues: false));
+            var page = ThrowIfRefused(
+                await ReadPageAsync(
+                    CreateRequest(remaining, RangeExtent.Keys) with
+                    {
+                        Limit = limit - entries.Count,
+                        IsReverse = isReverse,
+                    }
+                )
+            );
             entries.AddRange(page.Entries);
             remaining = page.Remaining;
         }
@@ -166,13 +178,19 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
 
     /// <summary>Counts the keys of a range up to a limit, and returns the part of the range that was not counted.</summary>
     /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
-    public async Task<(long Count, KeyInterval? Remaining)> CountAsync(KeyInterval interval, long limit, bool isReverse)
+    public async Task<(long Count, KeyInterval? Remaining)> CountAsync(
+        KeyInterval interval,
+        long limit,
+        RangeExtent extent,
+        bool isReverse = false
+    )
     {
         var count = 0L;
         KeyInterval? remaining = null;
-        await foreach (var page in ReadPagesAsync(interval, limit, isReverse))
+        var request = CreateRequest(interval, extent) with { IsReverse = isReverse, IsCount = true };
+        await foreach (var page in ReadResponsesAsync(request, limit).Select(ThrowIfRefused))
         {
-            count += page.Entries.Count;
+            count += page.Count;
             remaining = page.Remaining;
         }
         return (count, remaining);
@@ -204,7 +222,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <param name="limit">The maximum number of keys to delete, which also bounds the number of pages that are read.</param>
     public Task<RangeDeletion> DeleteAsync(KeyInterval interval, long limit)
     {
-        var pages = ReadResponsesAsync(interval, limit, MaxDeletionPageKeys, isReverse: false, withValues: false);
+        var pages = ReadResponsesAsync(CreateRequest(interval, RangeExtent.Keys) with { Limit = MaxDeletionPageKeys }, limit);
         return PrefixDeletion.DeletePagesAsync(
             interval,
             pages,
@@ -230,37 +248,31 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return Math.Min(leaf, end);
     }
 
+    private RangeRequest CreateRequest(KeyInterval names, RangeExtent extent) =>
+        new RangeRequest(names, int.MaxValue, node.Settings.RequestTimeoutMs) { MissingShards = OmittedShards }.WithExtent(
+            extent
+        );
+
     // Yields the responses of a range read. A refusal ends the sequence, because it has no remaining interval.
-    private async IAsyncEnumerable<RangeResponse> ReadResponsesAsync(
-        KeyInterval interval,
-        long limit,
-        long maxPageKeys,
-        bool isReverse,
-        bool withValues
-    )
+    private async IAsyncEnumerable<RangeResponse> ReadResponsesAsync(RangeRequest first, long limit)
     {
         var responses = GetMaxResponses(limit);
-        for (var remaining = interval; remaining is not null && limit > 0 && responses > 0; responses--)
+        for (var remaining = first.Interval; remaining is not null && limit > 0 && responses > 0; responses--)
         {
-            var page = await ReadPageAsync(remaining, Math.Min(limit, maxPageKeys), isReverse, withValues);
+            var page = await ReadPageAsync(first with { Interval = remaining, Limit = (int)Math.Min(limit, first.Limit) });
             yield return page;
             remaining = page.Remaining;
-            limit -= page.Entries.Count;
+            limit -= page.Count;
         }
     }
 
-    private async Task<RangeResponse> ReadPageAsync(KeyInterval interval, long limit, bool isReverse, bool withValues)
+    // The request and the response contain names instead of stored keys.
+    private async Task<RangeResponse> ReadPageAsync(RangeRequest request)
     {
         cancellationToken.ThrowIfCancellationRequested();
         if (OmitsAllShards)
             return new RangeResponse([], null);
-        var keys = DatabaseKeys.ToKeys(Database ?? 0, interval);
-        var request = new RangeRequest(keys, (int)Math.Min(limit, int.MaxValue), node.Settings.RequestTimeoutMs)
-        {
-            IsReverse = isReverse,
-            WithValues = withValues,
-            MissingShards = OmittedShards,
-        };
+        request = request with { Interval = DatabaseKeys.ToKeys(Database ?? 0, request.Interval) };
         var page = await node.ReadRangeAsync(request, user, cancellationToken, Flow, Scope);
         return page.ToNames(Database ?? 0);
     }

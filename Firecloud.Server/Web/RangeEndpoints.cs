@@ -5,6 +5,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Server.Ranges;
 using Microsoft.AspNetCore.Http;
 
@@ -18,8 +19,8 @@ internal sealed class RangeEndpoints(FirecloudNode node)
     private const int DefaultKeysPerPage = 100;
     private const int MaxKeysPerPage = 1000;
 
-    // A page of a key listing ends early when its values reach this total size.
-    private const int MaxPageBytes = 256 << 10;
+    // A page with values ends at about half of this size, but the changes during its snapshot can enlarge it.
+    private const int MaxPageBytes = 2 * RangeRead.MaxResponseBytes;
 
     // The size of the keys and values for which a listing reserves memory before it has read them.
     private const int ExpectedPageBytes = 16 << 10;
@@ -76,7 +77,7 @@ internal sealed class RangeEndpoints(FirecloudNode node)
 
     private async Task CountAsync(HttpContext context, RangeQuery query, KeyInterval interval, long limit)
     {
-        var (count, remaining) = await GetRanges(context).CountAsync(interval, limit, query.IsReverse);
+        var (count, remaining) = await GetRanges(context).CountAsync(interval, limit, RangeExtent.Large, query.IsReverse);
         await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
         {
             json.WriteNumber("count", count);
@@ -86,10 +87,9 @@ internal sealed class RangeEndpoints(FirecloudNode node)
 
     private Task ListAsync(HttpContext context, RangeQuery query, KeyInterval interval, long limit, bool withValues)
     {
-        // Compute the worst-case memory use. A page that is just below MaxPageBytes takes one more response from the node, which
-        // can add another MaxPageBytes and one value of the maximum size.
+        // In the worst case, a page that is just below MaxPageBytes takes one more value of the maximum size.
         var limits = node.Settings.Limits;
-        var maxValueBytes = withValues ? 2 * MaxPageBytes + limits.MaxValueBytes : 0;
+        var maxValueBytes = withValues ? MaxPageBytes + limits.MaxValueBytes : 0;
         return RequestAccount
             .Of(context)
             .ReadAsync(ExpectedPageBytes, limit * limits.MaxKeyBytes + maxValueBytes, () =>
@@ -106,19 +106,13 @@ internal sealed class RangeEndpoints(FirecloudNode node)
     )
     {
         var account = RequestAccount.Of(context);
-        var entries = new List<RangeEntry>();
-        var valueBytes = 0L;
-        KeyInterval? remaining = null;
-        await foreach (var page in GetRanges(context).ReadPagesAsync(interval, limit, query.IsReverse, withValues))
-        {
-            entries.AddRange(page.Entries);
-            valueBytes = valueBytes + page.Entries.Sum(e => e.Value?.Length ?? 0);
-            remaining = page.Remaining;
-            if (!account.TryCoverResponse(valueBytes + entries.Sum(e => e.Key.Length)))
-                return false;
-            if (valueBytes >= MaxPageBytes)
-                break;
-        }
+        // One response of the node is one snapshot. The limit bounds the size of keys, but not that of values.
+        var extent = withValues ? RangeExtent.Page : RangeExtent.Large;
+        var (entries, remaining) = await GetRanges(context)
+            .ReadPagesAsync(interval, limit, extent, query.IsReverse, withValues)
+            .FirstAsync();
+        if (!account.TryCoverResponse(entries.Sum(e => (long)e.Key.Length + (e.Value?.Length ?? 0))))
+            return false;
         var structuredBytes = entries.Sum(entry => entry.ValueKind != ValueKind.String ? entry.Value?.Length ?? 0 : 0);
         await account.RunStepAsync(RequestAccount.GetEncodingCost(structuredBytes), () =>
             JsonResponses.WriteAsync(context, StatusCodes.Status200OK, WriteBody)
@@ -195,10 +189,11 @@ internal sealed class RangeEndpoints(FirecloudNode node)
     private static int GetRefusalStatus(in OperationResult refusal) =>
         refusal.Reason == RefusalCode.BadRequest ? StatusCodes.Status400BadRequest : StatusCodes.Status503ServiceUnavailable;
 
-    private static void WriteArray(Utf8JsonWriter json, string name, List<RangeEntry> entries, Action<RangeEntry> write)
+    private static void WriteArray(Utf8JsonWriter json, string name, IReadOnlyList<RangeEntry> entries, Action<RangeEntry> write)
     {
         json.WriteStartArray(name);
-        entries.ForEach(write);
+        foreach (var entry in entries)
+            write(entry);
         json.WriteEndArray();
     }
 

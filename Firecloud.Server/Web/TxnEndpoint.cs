@@ -156,15 +156,26 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
             if (AccessPolicy.Authorize(user, required, LockNames.TrimPrefix(key.Span).ToArray()) == AccessDecision.Allowed)
                 continue;
             onForbiddenKey(key);
-            await JsonResponses.WriteErrorAsync(
-                context,
-                StatusCodes.Status403Forbidden,
-                $"User {user.Name} does not have permission to access the key or lock at $.{list}[{index}]. Nothing was written. "
-                    + "See firecloud.security.users."
-            );
+            await DenyAsync($"the key or lock at $.{list}[{index}]");
+            return false;
+        }
+        // The transaction runs with the rights of the node, so each range must lie within one prefix of the user.
+        foreach (var (list, index, range) in GetRanges(txn))
+        {
+            if (user.Prefixes.Count == 0 || user.Scope.GetParts(range).Any(part => part == range))
+                continue;
+            onForbiddenKey(new Key(range.Start));
+            await DenyAsync($"the whole range at $.{list}[{index}]");
             return false;
         }
         return true;
+
+        Task DenyAsync(string subject) =>
+            JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status403Forbidden,
+                $"User {user.Name} does not have permission to access {subject}. Nothing was written. See firecloud.security.users."
+            );
     }
 
     private TxnSize EstimateSize(Txn txn)
@@ -206,7 +217,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
 
         void BeforeCommit(TxnResult result)
         {
-            var actual = new TxnSize(reads.Bytes, TxnSize.GetReturned(txn, result).Sum(entry => (long)entry.StoredBytes.Length));
+            var actual = new TxnSize(reads.Bytes, TxnSize.GetReturnedBytes(txn, result));
             actual.Validate(limits);
             hasOutgrown = reads.HasLostValue;
             if (hasOutgrown)
@@ -222,7 +233,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
     }
 
     private static long GetMemoryBytes(Txn txn, long bodyBytes, TxnSize size) =>
-        BodyCopies * bodyBytes + BytesPerElement * GetKeys(txn).Count() + size.MemoryBytes;
+        BodyCopies * bodyBytes + BytesPerElement * GetElements(txn).Count() + size.MemoryBytes;
 
     private static Task RespondAsync(HttpContext context, Txn txn, TxnResult result)
     {
@@ -236,11 +247,17 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         );
     }
 
-    private static IEnumerable<(string List, int Index, Key Key)> GetKeys(Txn txn) =>
+    private static IEnumerable<(string List, int Index, Key Key, KeyRange? Range)> GetElements(Txn txn) =>
         txn
-            .Conditions.Select((condition, i) => ("if", i, condition.Key))
-            .Concat(txn.ThenOperations.Select((step, i) => ("then", i, step.Key)))
-            .Concat(txn.ElseOperations.Select((step, i) => ("else", i, step.Key)));
+            .Conditions.Select((condition, i) => ("if", i, condition.Key, condition.Range))
+            .Concat(txn.ThenOperations.Select((step, i) => ("then", i, step.Key, step.Range?.Keys)))
+            .Concat(txn.ElseOperations.Select((step, i) => ("else", i, step.Key, step.Range?.Keys)));
+
+    private static IEnumerable<(string List, int Index, Key Key)> GetKeys(Txn txn) =>
+        GetElements(txn).Where(each => each.Range is null).Select(each => (each.List, each.Index, each.Key));
+
+    private static IEnumerable<(string List, int Index, KeyInterval Range)> GetRanges(Txn txn) =>
+        GetElements(txn).Where(each => each.Range is not null).Select(each => (each.List, each.Index, each.Range!.Remaining));
 
     private static byte[][] GetWrittenKeys(IEnumerable<TxnOperation> steps) =>
         [.. steps.Where(step => !step.Operation.IsGet).Select(step => step.Key).Distinct().Select(key => key.Bytes)];

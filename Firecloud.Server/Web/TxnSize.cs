@@ -11,6 +11,7 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
 {
     private const int MinReturnedLimitBytes = 2 << 20;
     private const int ReadLimitFactor = 4;
+    private const int BytesPerListedKey = 64;
 
     /// <summary>Gets the memory for the values and for their JSON form, in bytes.</summary>
     public long MemoryBytes => ReadBytes + ReturnedBytes * RequestAccount.ResponseBytesPerStoredByte;
@@ -27,6 +28,7 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
         // Count only the gets before the first write to each key, because later gets return the new value, not the stored one.
         long SumGets(bool succeeded) =>
             txn.GetBranch(succeeded)
+                .Where(step => step.Range is null)
                 .GroupBy(step => step.Key)
                 .Sum(steps => (long)sizes.Get(steps.Key) * steps.TakeWhile(step => step.Operation.IsGet).Count());
     }
@@ -35,10 +37,18 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
     public static long GetReadLimit(SizeLimits limits) => ReadLimitFactor * GetReturnedLimit(limits);
 
     /// <summary>
-    /// Returns the entries read by the transaction's gets, which are those whose values appear in the response.
+    /// Returns the entries read by the transaction's gets and listings, which are those whose values appear in the response.
     /// </summary>
     public static IEnumerable<Entry> GetReturned(Txn txn, TxnResult result) =>
-        result.Entries.Where((_, i) => txn.GetBranch(result.Succeeded)[i].Operation.IsGet).OfType<Entry>();
+        result
+            .Entries.Where((_, i) => txn.GetBranch(result.Succeeded)[i].Operation.IsGet)
+            .OfType<Entry>()
+            .Concat(result.Ranges.SelectMany(range => range.Entries).Select(row => row.Value));
+
+    /// <summary>Returns the <see cref="ReturnedBytes"/> of a result.</summary>
+    public static long GetReturnedBytes(Txn txn, TxnResult result) =>
+        GetReturned(txn, result).Sum(entry => (long)entry.StoredBytes.Length)
+        + result.Ranges.SelectMany(range => range.Entries).Sum(row => (long)row.Key.Bytes.Length + BytesPerListedKey);
 
     /// <summary>
     /// Throws if the size exceeds the limits. They are needed because a user may always run one request, regardless of its size.

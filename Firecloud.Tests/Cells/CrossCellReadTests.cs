@@ -5,6 +5,7 @@ using Firecloud.Client;
 using Firecloud.Client.Ranges;
 using Firecloud.Host.Backup;
 using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -155,7 +156,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
 
     private static async Task AssertRestoredAsync(FirecloudClient client, BackupSummary summary, string[] keys)
     {
-        var pages = FirecloudScans.ReadPagesAsync(client.Operations, KeyRange.All, null, withValues: false);
+        var pages = FirecloudScans.ReadPagesAsync(client.Operations, KeyRange.All, null, new(RangeExtent.Page));
         var entries = await pages.SelectMany(page => page.Entries).ToListAsync();
         Assert.Equal(keys, entries.Select(entry => $"{entry.Key}"));
         Assert.All(entries, entry => Assert.True(entry.Version.Ballot.Epoch >= summary.HighestEpoch + Epochs.RestoreJump));

@@ -85,7 +85,7 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
         lines.Position = 0;
         await TestImport.RunAsync(fixture.Admin, lines);
 
-        var pages = FirecloudScans.ReadPagesAsync(fixture.Admin.Operations, KeyRange.All, null, withValues: false);
+        var pages = FirecloudScans.ReadPagesAsync(fixture.Admin.Operations, KeyRange.All, null, new(RangeExtent.Page));
         var entries = await pages.SelectMany(page => page.Entries).ToListAsync();
         Assert.Equal(Keys, entries.Select(entry => $"{entry.Key}"));
         Assert.All(entries, entry => Assert.True(entry.Version.Ballot.Epoch > highest));

@@ -93,7 +93,7 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         Assert.Throws<ArgumentException>(() => LockHeld("", "token"));
         Assert.Throws<ArgumentException>(() => LockHeld(A, ""));
         await Assert.ThrowsAsync<ArgumentNullException>(() => client.ExecuteAsync(null!));
-        await Assert.ThrowsAsync<ArgumentNullException>(() => client.SnapshotAsync(null!));
+        await Assert.ThrowsAsync<ArgumentNullException>(() => client.SnapshotAsync((StoreKey[])null!));
         await Assert.ThrowsAsync<ArgumentNullException>(() => client.TransactAsync<int>(null!));
         await Assert.ThrowsAsync<ArgumentException>(() => client.TransactAsync(tx => tx.GetAsync(reserved)));
         var ended = await client.TransactAsync(Task.FromResult);

@@ -33,6 +33,36 @@ internal static class TransactionGuide
         return total;
     }
 
+    public static async Task<int> MoveAsync(IFirecloudClient client, int id, string newState)
+    {
+        // Start of the code sample in transactions.md.
+        await client.TransactAsync(async tx =>
+        {
+            var state = (await tx.GetAsync($"order/{id}"))?.Text;
+            if (state is not null)
+                tx.Delete($"by-state/{state}/{id}");
+            tx.Put($"by-state/{newState}/{id}", "");
+            tx.Put($"order/{id}", newState);
+        });
+        var index = await client.SnapshotAsync(KeyRange.Prefix("by-state/")); // Has exactly one row for each order.
+        // End of the code sample in transactions.md.
+        return index.Count;
+    }
+
+    public static async Task<bool> TakeSeatAsync(IFirecloudClient client, string user)
+    {
+        // Start of the code sample in transactions.md.
+        var hasSeat = await client.TransactAsync(async tx =>
+        {
+            if (await tx.CountAsync(KeyRange.Prefix("seat/")) >= 5)
+                return false;
+            tx.Put($"seat/{user}", "taken");
+            return true;
+        });
+        // End of the code sample in transactions.md.
+        return hasSeat;
+    }
+
     public static async Task<string?> ClaimAsync(IFirecloudClient client, string worker)
     {
         // Start of the code sample in transactions.md.

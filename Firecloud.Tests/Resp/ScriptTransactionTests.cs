@@ -23,6 +23,22 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
         Assert.Equal(Enumerable.Range(1, 180), responses.Select(ParseInteger).Order());
     }
 
+    [Fact]
+    public async Task Script_that_lists_keys_sees_its_own_writes_and_those_of_every_earlier_script()
+    {
+        const string Insert =
+            "redis.call('SET', ARGV[1] .. redis.call('INCR', ARGV[2]), 1) return #redis.call('KEYS', ARGV[1] .. '*')";
+        const string Append =
+            "local n = #redis.call('KEYS', ARGV[1] .. '*') + 1 redis.call('SET', ARGV[1] .. 'n' .. n, 1) return n";
+        const string Clear = "return redis.call('DEL', unpack(redis.call('KEYS', ARGV[1] .. '*')))";
+        var prefix = NewKey() + ":";
+        var counter = NewKey();
+        var responses = await RunClientsAsync(6, 5, id => ["EVAL", id % 2 == 0 ? Insert : Append, "0", prefix, counter]);
+        Assert.Equal(Enumerable.Range(1, 30), responses.Select(ParseInteger).Order());
+        await using var client = await fixture.ConnectAsync();
+        Assert.Equal(30, ParseInteger(await client.ExecuteAsync("EVAL", Clear, "0", prefix)));
+    }
+
     [Theory]
     [InlineData("redis.call('INCR', KEYS[1]) redis.call('HSET', KEYS[2], 'state', 'done')", 2)]
     [InlineData("redis.call('HSET', KEYS[1], 'state', 'done')", 1)]

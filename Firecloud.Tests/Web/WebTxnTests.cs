@@ -49,6 +49,26 @@ public sealed class WebTxnTests(RangeServerFixture servers) : IDisposable
     }
 
     [Fact]
+    public async Task Txn_reads_and_deletes_only_ranges_within_a_prefix_of_its_user()
+    {
+        await Client.PutManyAsync([new(_prefix + "a", "1"), new(_prefix + "b", "2")]);
+        var response = await PostAsync(
+            200,
+            """
+            {'if':[{'check':'count','prefix':'@','below':3}],
+             'then':[{'op':'entries','prefix':'@','reverse':true,'limit':1},{'op':'deleteRange','start':'@a','end':'@b'},
+                     {'op':'count','prefix':'@'}]}
+            """
+        );
+        Assert.Equal([1, 1, 1], response["results"]!.AsArray().Select(result => (int)result!["count"]!));
+        Assert.Equal(_prefix + "b", (string?)response["results"]![0]!["entries"]![0]!["key"]);
+        await PostAsync(403, "{'if':[{'check':'count','prefix':'u:','equals':0}]}");
+        await PostAsync(403, "{'else':[{'op':'deleteRange','start':'@'}]}");
+        await PostAsync(400, "{'then':[{'op':'deleteRange','prefix':''}]}");
+        await PostAsync(400, "{'then':[{'op':'count'}]}");
+    }
+
+    [Fact]
     public async Task Txn_selects_the_branch_by_its_conditions()
     {
         var version = await Client.PutAsync(_prefix + "a", "1");

@@ -210,7 +210,7 @@ internal sealed class RandomMessages(Random random)
                 {
                     var result = Any<ResultKind>();
                     var reason = result == ResultKind.Refused ? Any(except: RefusalCode.None) : 0;
-                    var kind = Any<OperationKind>();
+                    var kind = Any(except: OperationKind.Snapshot);
                     return new CompletedRequest(kind, result, reason, random.Next());
                 })
             ),

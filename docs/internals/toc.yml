@@ -6,6 +6,8 @@
   href: cells.md
 - name: Transactions
   href: transactions.md
+- name: Snapshots of ranges
+  href: snapshots.md
 - name: Commit log
   href: commit-log.md
 - name: Command groups

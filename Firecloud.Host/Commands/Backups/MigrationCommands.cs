@@ -127,6 +127,8 @@ internal static partial class MigrationCommands
         );
         return command;
 
+        static void PrintNote() => Console.Error.WriteLine(ClientCommands.NoSnapshotNote);
+
         async Task<int> ExportLinesAsync(ParseResult parsed, string name, CancellationToken stop)
         {
             var hasConnected = false;
@@ -136,8 +138,8 @@ internal static partial class MigrationCommands
                 var keys = await ExportAsync(name, output => parsed.GetValue(salvage) is { } key
                         ? SalvageAsync(client, key, output, stop)
                     : parsed.GetValue(prefix) is { } start
-                        ? FirecloudLines.ExportAsync(client, KeyRange.Prefix(start), output, progress, stop)
-                    : FirecloudLines.ExportAsync(client, output, progress, stop));
+                        ? FirecloudLines.ExportAsync(client, KeyRange.Prefix(start), output, progress, PrintNote, stop)
+                    : FirecloudLines.ExportAsync(client, output, progress, PrintNote, stop));
                 // Omit the summary when exporting to standard output, where it would be mixed with the data.
                 if (name == BackupStreams.Name)
                     return () => ExitCodes.Success;

@@ -3,6 +3,7 @@ using Firecloud.Client;
 using Firecloud.Client.Ranges;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
+using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Host.Commands.Data;
 
@@ -55,7 +56,7 @@ internal static class DeletePrefixCommand
     private static async Task<long> PreviewAsync(FirecloudClient client, KeyRange range, bool json, CancellationToken stop)
     {
         var keys = 0L;
-        var pages = FirecloudScans.ReadPagesAsync(client.Operations, range, null, withValues: false);
+        var pages = FirecloudScans.ReadPagesAsync(client.Operations, range, null, new(RangeExtent.Keys));
         await foreach (var page in pages.Select(each => each.ToNames(range.Database)).WithCancellation(stop))
         {
             foreach (var entry in page.Entries)

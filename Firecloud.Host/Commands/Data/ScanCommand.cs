@@ -4,6 +4,7 @@ using Firecloud.Client.Calls;
 using Firecloud.Client.Ranges;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
+using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Host.Commands.Data;
 
@@ -74,14 +75,20 @@ internal static class ScanCommand
         var withValues = parseResult.GetValue(Values);
         var count = 0L;
         var remaining = range.Remaining;
-        var pages = FirecloudScans.ReadPagesAsync(client.Operations, range, parseResult.GetValue(Limit), withValues);
+        var limit = parseResult.GetValue(Limit);
+        var options = new ScanOptions(RangeExtent.Large) { WithValues = withValues, IsCount = isCount };
+        var isSnapshot = true;
+        var pages = FirecloudScans.ReadPagesAsync(client.Operations, range, limit, options);
         await foreach (var page in pages.Select(each => each.ToNames(range.Database)).WithCancellation(stop))
         {
-            count += page.Entries.Count;
+            count += page.Count;
+            isSnapshot &= page.IsSnapshot && (page.Remaining is null || count == limit);
             remaining = page.Remaining;
             foreach (var entry in isCount ? [] : page.Entries)
                 Printer.PrintRow(json, null, entry.Key.Bytes, withValues ? ResultConverter.ToEntry(entry.ToResult()) : null);
         }
+        if (!isSnapshot)
+            await Console.Error.WriteLineAsync(ClientCommands.NoSnapshotNote, CancellationToken.None);
         if (range.FormatCursor(remaining) is { } cursor)
             await Console.Error.WriteLineAsync($"cursor: {cursor}", CancellationToken.None);
         return isCount ? Printer.PrintResult(json, ExitCodes.Success, $"{count}", ("keys", count)) : ExitCodes.Success;

@@ -69,8 +69,10 @@ internal static class UsageCommand
                     Database = database,
                 },
                 limit: null,
-                withValues: true,
-                isBulk: true
+                ScanOptions.Bulk with
+                {
+                    WithValues = true,
+                }
             );
             await foreach (var page in pages.WithCancellation(stop))
             {

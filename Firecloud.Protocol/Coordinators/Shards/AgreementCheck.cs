@@ -22,6 +22,14 @@ internal sealed class AgreementCheck(ProposerContext context)
         var hasStarted = _promises.Count > 0 || _requestId is not null;
         if (hasStarted || _examinations < context.Limits.ExaminationsBeforeAgreement || context.Calls.IsHalfFull)
             return;
+        RequestPromises();
+    }
+
+    /// <summary>Asks all members to promise the owner's ballots, unless such a request is in flight.</summary>
+    public void RequestPromises()
+    {
+        if (_promises.Count > 0)
+            return;
         foreach (var owner in context.OwnedShards)
         {
             var promise = context.Calls.StartConfirm(owner);

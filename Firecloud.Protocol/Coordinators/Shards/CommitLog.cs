@@ -37,7 +37,7 @@ internal sealed class CommitLog(ProposerContext context)
     public Placement Placement { get; } = context.Configuration.Placement;
 
     /// <summary>Gets a value indicating whether <see cref="Advance"/> will have no work until the next request.</summary>
-    public bool IsIdle => context.Cell.IsIdle && !HasUnlogged && IsEmpty;
+    public bool IsIdle => context.Cell.IsIdle && context.Marks.IsIdle && !HasUnlogged && IsEmpty;
 
     public bool IsLoaded => _slots.TrueForAll(slot => slot.IsLoaded);
 
@@ -99,6 +99,10 @@ internal sealed class CommitLog(ProposerContext context)
         Enqueue(commit);
     }
 
+    /// <summary>Returns true if a commit that no hold can delay any longer would write into a mark's intervals.</summary>
+    public bool IsCommittingInto(RangeMark mark) =>
+        _slots.SelectMany(slot => slot.Commits).Concat(_waiting).Concat(_waitingLarge).Any(commit => commit.WritesInto(mark));
+
     /// <summary>Returns true if a new owner could find a write in the log that precedes the given Accept call.</summary>
     public bool HasWritesBefore(AcceptCall call)
     {
@@ -119,6 +123,7 @@ internal sealed class CommitLog(ProposerContext context)
                 Complete(slot);
         }
         context.Cell.Advance();
+        context.Marks.Advance();
         for (var count = _settling.Count; count > 0; count--)
             Enqueue(_settling.Dequeue());
         while (_waitingLarge.Count > 0 && FindFreeSlot() is not null && _slots[0].IsFree)

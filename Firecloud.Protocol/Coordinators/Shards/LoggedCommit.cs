@@ -30,10 +30,14 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
 
     public int RequestBytes => pending.Request.Operation.Value?.Length ?? 0;
 
+    public bool WritesInto(RangeMark mark) => _commit?.Writes.Any(write => mark.Covers(write.Key)) == true;
+
     /// <summary>Starts to settle the keys that the transaction has tried to write but left unchanged.</summary>
     /// <returns>False if the commit must wait, and the caller must call this method again.</returns>
     public bool TrySettle(CommitLog log)
     {
+        if (_commit is not null && context.Marks.Holds.Delays(_commit))
+            return false;
         var isSettled = true;
         for (var i = 0; i < _commit?.SettledReadCount && _settlementFailure is null; i++)
         {

@@ -40,6 +40,7 @@ internal sealed class ProposerContext
         _shards = new ShardOwner?[configuration.Shards];
         Log = new CommitLog(this);
         Cell = new CellOwner(this, Log);
+        Marks = new RangeMarks(this);
         DeferredReplies = new DeferredReplyQueue(this);
         Agreement = new AgreementCheck(this);
         HandOvers = new HandOverTracker(this);
@@ -108,6 +109,8 @@ internal sealed class ProposerContext
     public CommitLog Log { get; }
 
     public CellOwner Cell { get; }
+
+    public RangeMarks Marks { get; }
 
     public IEnumerable<ShardOwner> OwnedShards => _shards.OfType<ShardOwner>().Where(shard => shard.IsOwner);
 

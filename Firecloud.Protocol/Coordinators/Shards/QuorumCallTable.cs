@@ -70,6 +70,9 @@ internal sealed class QuorumCallTable(
     public QuorumCall[] PendingRecordCalls =>
         [.. _calls.Values.Where(call => call is RecordCall or ExaminationCall && !call.IsDone)];
 
+    /// <summary>Gets the writes that have started, but are not known to be chosen.</summary>
+    public IEnumerable<AcceptCall> UndecidedWrites => _calls.Values.OfType<AcceptCall>().Where(call => !call.IsDone);
+
     /// <summary>Starts an Accept call. Only its first transmission may use the delta.</summary>
     public AcceptCall StartAccept(
         ShardOwner owner,

@@ -154,6 +154,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Returns the state of a key if its record is cached, and otherwise null.</summary>
     public KeyState? FindLoaded(Key key) => _keys.Find(key) is { Latest: not null, PendingPrepare: null } state ? state : null;
 
+    /// <summary>Returns the state of a key, whose record need not be known.</summary>
+    public KeyState GetState(Key key) => _keys.GetOrAdd(key);
+
     /// <summary>Starts to load a key that is not cached.</summary>
     public KeyState Load(Key key)
     {
@@ -177,6 +180,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         Invariant.That(IsOwner);
         State = ShardState.NotOwned;
+        context.Marks.Clear();
         foreach (var pending in _waitingForOpen)
             context.Outbox.Reply(pending.Origin, Replies.NotExecuted(pending.Request, unsentStatus));
         _waitingForOpen.Clear();
@@ -353,6 +357,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private void Execute(PendingOperation pendingOperation)
     {
         Invariant.That(IsOpen);
+        if (pendingOperation.Request.Operation is { Kind: OperationKind.Snapshot, Value: not null })
+        {
+            context.Marks.Execute(pendingOperation);
+            return;
+        }
         var state = _keys.GetOrAdd(pendingOperation.Request.Key);
         if (pendingOperation.Request.Operation is AtomicReadOperation)
         {
@@ -375,6 +384,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         _ballot.AllowsBlindWrites
         && pending.Request.Arrival is not { DepartureUs: > 0 }
         && !context.Reserve.IsActive
+        && !context.Marks.Holds.Contains(state.Key)
         && context.Rules.Moves.AllowsBlindWrites(Role)
         && context.Rules.KeyCache.CanWriteBlindly(pending.Request, pending.IsFirstAttempt, state.PendingPrepare is not null);
 
@@ -411,6 +421,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             return;
         else if (operation.Kind == OperationKind.Commit && pendingOperation.IsFirstAttempt)
             context.Log.Add(new LoggedCommit(context, this, state, pendingOperation));
+        else if (operation.Kind == OperationKind.Snapshot && state.Lock is not null)
+            Transactions.ReadBeneathLock(state, pendingOperation, confirmed);
         else if (operation.IsRead)
             DeferredReplies.Add(state, pendingOperation, Replies.ForRead(request, ExpireIfDue(state)), confirmed);
         else if (operation.Kind == OperationKind.Lock)
@@ -626,6 +638,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         Invariant.That(IsOwner && record.Version.Ballot == Ballot);
         context.DistributedLocks.OnWrite(state.Key, record, context.NowMs);
         context.Outbox.BeforeWrite(state);
+        context.Marks.Note(state, record);
         state.Latest = record;
         if (record.Modified == record.Version)
             state.KnownSinceMs = context.NowMs;

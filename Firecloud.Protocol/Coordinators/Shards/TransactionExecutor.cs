@@ -51,6 +51,13 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         owner.DeferredReplies.Add(state, pending, reply with { IsSpeculative = true }, confirmed: true);
     }
 
+    /// <summary>Returns a locked key's value to a snapshot, whose check then waits for the outcome of the lock.</summary>
+    public void ReadBeneathLock(KeyState state, PendingOperation pending, bool confirmed)
+    {
+        context.Marks.Note(state, state.Latest!);
+        owner.DeferredReplies.Add(state, pending, owner.Replies.ForRead(pending.Request, state.Latest!), confirmed);
+    }
+
     /// <summary>
     /// Replies whether a key has been written since the version that the transaction read. The check does not wait for a lock.
     /// If the transaction holds the lock, the check renews it.
@@ -79,8 +86,9 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     /// </summary>
     public void Finish(KeyState state, PendingOperation pending, bool confirmed)
     {
-        var latest = state.Latest!;
         var operation = pending.Request.Operation;
+        context.Marks.OnFinish(operation.Step!.Id);
+        var latest = state.Latest!;
         // Reject the attempt's Lock requests that are still queued. Otherwise, they would lock the key until the lock times out.
         if (state.LockQueue is { } waiting)
             context.LockWaits.Take(waiting, (other, _) =>
@@ -132,6 +140,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     {
         if (WaitsForCommit(state, pending.Request.Operation))
             return Enqueue(state, pending);
+        if (context.Marks.Holds.Delays(state, pending.Request.Operation))
+            return TryRejectForHold(pending) || Enqueue(state, pending);
         if (FindBlockingLock(state, pending.Request.Operation) is not { } held)
             return false;
         var isOverdue = context.LockWaits.Renewals.IsOverdue(state, context.NowMs);
@@ -181,6 +191,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     // The holder of a lock in memory has not committed, or else the key has its write. A get therefore need not wait.
     private TransactionLock? FindBlockingLock(KeyState state, Operation operation)
     {
+        if (operation.Kind == OperationKind.Snapshot)
+            return null;
         if (state.MemoryLock is { } inMemory)
             return operation.IsGet && !owner.IsExpired(state) ? null : inMemory.Lock;
         return context.Rules.Transactions.IsBlocked(state.Latest!, operation) ? state.Latest!.Lock : null;
@@ -218,8 +230,10 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             var operation = pending.Request.Operation;
             if (WaitsForCommit(state, operation))
                 return false;
+            if (context.Marks.Holds.Delays(state, operation))
+                return TryRejectForHold(pending);
             // A retry of the Lock that has just succeeded must receive that result instead of a conflict with itself.
-            if (state.Latest!.Lock is { } held)
+            if (state.Latest!.Lock is { } held && operation.Kind != OperationKind.Snapshot)
                 return owner.TryReplyToRetry(state, pending, confirmed: false) || TryRejectAsConflict(pending, held);
             if (FindBlockingLock(state, operation) is { } inMemory && !IsRetryOfMemoryLock(state, operation))
                 return TryRejectAsConflict(pending, inMemory);
@@ -229,6 +243,15 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             return true;
         });
         queue.ResolveAtMs = context.NowMs + (state.Lock?.TimeoutMs ?? 0);
+    }
+
+    // The snapshot may be waiting for another lock of the same transaction, which therefore must not wait for the snapshot.
+    private bool TryRejectForHold(PendingOperation pending)
+    {
+        if (pending.Request.Operation.Step is not { Lock: not null, WaitPriority: not TransactionStep.AlwaysWaits })
+            return false;
+        ReplyConflict(pending);
+        return true;
     }
 
     // A conflict only makes the transaction start again, so the reply needs no confirmation by a quorum.

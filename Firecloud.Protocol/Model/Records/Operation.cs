@@ -45,6 +45,12 @@ internal enum OperationKind : byte
 
     /// <summary>Commits a transaction through the commit log. See <see cref="TransactionStep.CreateCommit"/>.</summary>
     Commit = 13,
+
+    /// <summary>
+    /// A node's step towards a snapshot of a range. With a value, it is a request about a mark. Without one, it reads the key at
+    /// its owner, and does not wait for a lock.
+    /// </summary>
+    Snapshot = 14,
 }
 
 /// <summary>
@@ -160,7 +166,7 @@ internal record Operation
     public bool FreesSpace { get; init; }
 
     /// <summary>Gets a value indicating whether only an administrator or a member may send the operation.</summary>
-    public bool RequiresAdmin => Kind == OperationKind.Pull || Restore is not null;
+    public bool RequiresAdmin => Kind is OperationKind.Pull or OperationKind.Snapshot || Restore is not null;
 
     /// <summary>Gets the <see cref="Record.LeaseMs"/> that the operation sets.</summary>
     internal long LeaseMs =>
@@ -209,8 +215,9 @@ internal record Operation
     /// <summary>Gets a value indicating whether the operation reads a value and changes at most its expiration.</summary>
     public bool IsRenewingGet => Update is { Change: UpdateChange.Keep, ReturnsNew: true };
 
-    /// <summary>Gets a value indicating whether the operation is read-only (Get, Peek, Check or Pull).</summary>
-    public bool IsRead => Kind is OperationKind.Get or OperationKind.Peek or OperationKind.Check or OperationKind.Pull;
+    /// <summary>Gets a value indicating whether the operation is read-only.</summary>
+    public bool IsRead =>
+        Kind is OperationKind.Get or OperationKind.Peek or OperationKind.Check or OperationKind.Pull or OperationKind.Snapshot;
 
     /// <summary>Gets the reason why the operation is invalid, or null if it is valid.</summary>
     internal string? ValidationError =>

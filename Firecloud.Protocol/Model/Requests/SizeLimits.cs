@@ -75,7 +75,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
         operation is AtomicReadOperation { Keys: var keys }
             ? keys.Select(each => ValidateStored(each.Span, 0)).FirstOrDefault(error => error is not null)
-        : LastBackup.IsAccess(key, operation) ? null
+        : operation.Kind == OperationKind.Snapshot || LastBackup.IsAccess(key, operation) ? null
         : PageKeys.Contains(key.Span) ? ValidatePage(key, operation)
         : operation.Kind == OperationKind.Commit && !TransactionKeys.IsSlot(key.Span) ? "A commit requires a commit slot."
         : LockNames.IsLockKey(key.Span) ? ValidateLock(KeyNames.Get(key.Span), operation.Value?.Length ?? 0)

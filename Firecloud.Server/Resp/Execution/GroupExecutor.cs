@@ -1,11 +1,14 @@
 using System.Collections.Concurrent;
+using Firecloud.Actors.Settings;
 using Firecloud.Client.Calls;
 using Firecloud.Common.Runtime;
 using Firecloud.Common.Timing;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Server.Resp.Execution;
@@ -114,6 +117,8 @@ internal sealed class GroupExecutor(ServerContext server)
                     );
                 else if (phase == Phase.Publication)
                     await MessagePublisher.SendAsync(server, [.. group.Publishers.SelectMany(c => ((StoreCommand)c).Messages)]);
+                else if (phase.Range is { } range)
+                    phase.RangeResult = await ReadAsync(range, ownFlow ?? sharedFlow);
                 else if (phase.IsCancellable && ownFlow is not null)
                     await SendAsync(phase, ownFlow, group.Workspace);
                 else
@@ -133,6 +138,10 @@ internal sealed class GroupExecutor(ServerContext server)
         foreach (var next in ready)
             _ = Task.Run(() => RunAsync(queue, next, user));
     }
+
+    // The commands have limited their ranges to the keys of the user.
+    private Task<RangeResponse> ReadAsync(RangeRequest range, Flow flow) =>
+        server.Node.ReadRangeAsync(range, AccessPolicy.Member, server.Stopping, flow, RangeScope.ForAllDatabases([]));
 
     private static bool IsNoTouch(CommandGroup group)
     {

@@ -44,11 +44,10 @@ internal static class ScriptRules
 
     // This is an allowlist of command categories, so that new connection or server commands are forbidden in scripts by default.
     private static bool IsAllowed(CommandCall call) =>
-        call.Spec.Plan is not null
-        && !call.IsAdmin
+        !call.IsAdmin
         && (
-            IsDataCommand(call.Spec)
-            || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "INFO" or "PUBLISH" or "SPUBLISH"
+            (call.Spec.Plan is not null && IsDataCommand(call.Spec))
+            || call.Spec.Name is "KEYS" or "PING" or "ECHO" or "SELECT" or "TIME" or "INFO" or "PUBLISH" or "SPUBLISH"
         );
 
     private static bool IsDataCommand(CommandSpec spec) =>

@@ -5,6 +5,7 @@ using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Limits;
+using Firecloud.Server.Resp.Commands.Keyspace;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
 
@@ -80,7 +81,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     private long NowMs => Client.Server.Time.MonotonicMs();
 
     private bool IsNextStepExpensive =>
-        _command is { Spec.IsExpensive: true } or { IsLong: true }
+        _command is { Spec.IsExpensive: true } or { IsLong: true } or { Spec.Name: "KEYS" }
         || (_interpreter?.HasLargeObjects ?? invocation.Script.IsLarge);
 
     // An expensive step runs on the work queue, so that it does not block other clients.
@@ -296,10 +297,12 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
             throw new ScriptStoppedException(
                 $"The script called {call.Spec.Name} with {call.Count} arguments, but the limit is {CommandRules.MaxArguments}."
             );
-        if (rejection is null)
-            call.Plan();
-        else
+        if (rejection is not null)
             call.Response = Responses.Fail(rejection);
+        else if (call.Spec.Name == "KEYS")
+            call.Response = RangeCommands.ListInScript(call, workspace);
+        else
+            call.Plan();
         _database = call.Database;
         return call;
     }

@@ -15,6 +15,9 @@ internal interface IRangeClient
     /// <summary>Reads the keys and values under a prefix, and passes them to the verifier.</summary>
     Task ReadAsync(string prefix, int pageSize, RangeVerifier verifier);
 
+    /// <summary>Counts the keys under a prefix.</summary>
+    Task<long> CountAsync(string prefix);
+
     /// <summary>Starts a watch on a prefix, passes the existing entries to the verifier, and stops the watch.</summary>
     /// <returns>The time until the existing entries were delivered and the watch was established.</returns>
     Task<TimeSpan> WatchAsync(string prefix, RangeVerifier verifier);

@@ -15,6 +15,7 @@ using Calls = (
     Func<string, string, long, Task<string?>> TransferAsync,
     Func<string, Action<ReadOnlySpan<byte>, ReadOnlySpan<byte>>, Task> ReadAsync,
     Func<string, Action<ReadOnlySpan<byte>, ReadOnlySpan<byte>>, Task<TimeSpan>> WatchAsync,
+    Func<string, Task<long>> CountAsync,
     IAsyncDisposable Client
 );
 
@@ -94,7 +95,7 @@ internal sealed class FirecloudLibrary(
             return new ClientAdapter(await FirecloudClient.ConnectAsync(seeds, options)).ToCalls();
         }
 
-        private Calls ToCalls() => (GetAsync, PutAsync, TransferAsync, ReadAsync, WatchAsync, client);
+        private Calls ToCalls() => (GetAsync, PutAsync, TransferAsync, ReadAsync, WatchAsync, CountAsync, client);
 
         private async Task<ReadOnlyMemory<byte>?> GetAsync(byte[] key) => (await client.GetAsync(key))?.Value;
 
@@ -123,6 +124,8 @@ internal sealed class FirecloudLibrary(
             await foreach (var (key, entry) in client.EntriesAsync(prefix))
                 onEntry(key.Bytes, entry.Value.Span);
         }
+
+        private Task<long> CountAsync(string prefix) => client.CountAsync(prefix);
 
         private async Task<TimeSpan> WatchAsync(string prefix, Action<ReadOnlySpan<byte>, ReadOnlySpan<byte>> onEntry)
         {
@@ -171,6 +174,8 @@ internal sealed class FirecloudLibrary(
         public Task LoadAsync(int first, int count) => Preloader.FillAsync(store, first, count, PrefixedKeys.Data);
 
         public Task ReadAsync(string prefix, int pageSize, RangeVerifier verifier) => client.ReadAsync(prefix, verifier.Add);
+
+        public Task<long> CountAsync(string prefix) => client.CountAsync(prefix);
 
         public Task<TimeSpan> WatchAsync(string prefix, RangeVerifier verifier) => client.WatchAsync(prefix, verifier.Add);
     }

@@ -185,7 +185,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         Coordinator.OnTick(CreateTick());
         Master = new SimMaster(simulation, this);
         Links = simulation.Cells is null ? null : new SimCellLinks(simulation, this, Coordinator.Gateway, ClockMs);
-        Ranges = simulation.Options.RangeReadRate > 0 ? new SimRangeHost(simulation, this) : null;
+        Ranges = simulation.Options is { RangeReadRate: > 0 } or { RangeTransactionRate: > 0 }
+            ? new SimRangeHost(simulation, this)
+            : null;
         Scheduler.OnNodeStarted();
         StartReplica();
     }

@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 
@@ -19,6 +20,8 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
     // The probabilities of a stall and of a lost commit reply, as multiples of stopRate.
     private const int StallsPerStop = 5;
     private const int UnknownCommitsPerStop = 8;
+
+    private const int ResponseDelayMs = 100;
 
     /// <summary>A phase without requests that makes the runner wait for a random time.</summary>
     public static readonly Phase Stall = new([], 0);
@@ -60,6 +63,12 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
             Schedule(NextStallMs(), Advance);
             return;
         }
+        if (phases.Current.Range is { } range)
+        {
+            var phase = phases.Current;
+            Schedule(simulation.Random.Chance(StallsPerStop * stopRate) ? NextStallMs() : 0, () => Read(range, phase));
+            return;
+        }
         // A stall delays either one request, which the others then overtake, or the rest of the phase.
         var delayMs = 0;
         var startEvent = simulation.EventCount;
@@ -92,6 +101,29 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
                 endpoint.Submit(request);
             if (delayMs > 0 && random.OneIn(2))
                 delayMs = 0;
+        }
+    }
+
+    // A node reads through itself. A client picks any node, and gives up if that node does not respond.
+    private void Read(RangeRequest range, Phase phase)
+    {
+        SimNode[] nodes =
+        [
+            .. simulation.Nodes.Where(node => node.IsUp && (!simulation.IsHealed || simulation.Workload.Healthy[node.Id])),
+        ];
+        var node = endpoint as SimNode ?? (nodes.Length == 0 ? null : simulation.Random.Pick(nodes));
+        Schedule(range.TimeoutMs + ResponseDelayMs, () =>
+            Complete(RangeResponse.Refused(OperationResult.Refused(RefusalCode.TimedOut, "The node did not respond.")))
+        );
+        if (node?.PausedUntilMs <= simulation.NowMs)
+            node.Ranges!.OnRequest(range, Complete);
+
+        void Complete(RangeResponse response)
+        {
+            if (phase.RangeResult is not null)
+                return;
+            phase.RangeResult = response;
+            Schedule(0, Advance);
         }
     }
 

@@ -49,11 +49,12 @@ internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload
         (_awaited, _calledAt) = (_node.Ranges!, simulation.Workload.NextTimestamp());
         simulation.Log?.Add($"{simulation.NowMs, 7} {request} submitted at {_node.Id}");
         PollNode(_calledAt);
-        _node.Ranges!.OnRequest(request, this);
+        var host = _awaited;
+        host.OnRequest(request, response => OnResponse(host, response));
     }
 
-    /// <summary>Checks a result page and schedules the next request. Ignores nodes that the client no longer waits for.</summary>
-    public void OnResponse(SimRangeHost host, RangeResponse response)
+    // Checks a result page and schedules the next request. Ignores nodes that the client no longer waits for.
+    private void OnResponse(SimRangeHost host, RangeResponse response)
     {
         if (host != _awaited)
             return;

@@ -1,4 +1,6 @@
+using Firecloud.Common.Primitives;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Checked = Firecloud.TestSupport.Checker;
@@ -26,6 +28,9 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
     /// <summary>Gets the result that the caller has received, or null if it has received none.</summary>
     public OperationResult? Result { get; private set; }
 
+    /// <summary>Gets the extent with which a transaction without keys reads its range as a plain snapshot, or null.</summary>
+    public RangeExtent? SnapshotExtent { get; init; }
+
     /// <summary>Gets the list that receives the transaction's requests.</summary>
     public List<PendingRequest> Requests { get; } = [];
 
@@ -52,7 +57,14 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
                 continue;
             }
             ReturnResult();
-            yield return phase;
+            if (phase.Range is not { } range || SnapshotExtent is not { } extent)
+            {
+                yield return phase;
+                continue;
+            }
+            var snapshot = new Phase([], phase.TimeoutMs) { Range = range with { Extent = extent, Transaction = null } };
+            yield return snapshot;
+            phase.RangeResult = snapshot.RangeResult;
         }
         ReturnResult();
     }
@@ -76,6 +88,7 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
     public override string ToString() =>
         $"transaction {_calledAt} at {endpoint} ("
         + string.Join("; ", transaction.Keys.Select((key, i) => $"{key.Key} {PacketFormatter.Format(operations[i])}"))
+        + string.Concat(transaction.Ranges.Select(range => $"; range {range.Interval}, limit {range.Limit}"))
         + $") -> {Result?.Kind} {Result?.Reason} {Result?.Message}";
 
     private void ReturnResult()
@@ -95,25 +108,57 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
         _areReadsChecked = transaction.NeedsValidatedReads || transaction.Attempt!.Mode != CommitMode.Log;
         (_reads, _writes, HasWrites) = ([], [], false);
         var now = simulation.Workload.NextTimestamp();
+        foreach (var (key, result) in ReadRanges())
+            _reads.Add(CreateStep(key, Operation.Get, result));
         foreach (var (key, operation) in transaction.Keys.Zip(operations))
         {
-            _reads.Add(CreateStep(key, Operation.Get, key.Read));
+            _reads.Add(CreateStep(key.Key, Operation.Get, key.Read));
             if (operation.IsGet)
                 continue;
-            _writes.Add(CreateStep(key, operation, key.Run(operation, MaxValueBytes)));
+            _writes.Add(CreateStep(key.Key, operation, key.Run(operation, MaxValueBytes)));
             HasWrites |= key.Write is not null;
             // The result of the operation has no version, so an additional read tells the checker the version of the new value.
             if (key.Write is { Value: not null } write)
-                _writes.Add(CreateStep(key, Operation.Get, key.Read with { Value = write.Value, Version = write.Version }));
+                _writes.Add(CreateStep(key.Key, Operation.Get, key.Read with { Value = write.Value, Version = write.Version }));
         }
         simulation.Log?.Add($"{simulation.NowMs, 7} {this} is evaluated");
 
-        ClientOperation CreateStep(TransactionKey key, Operation operation, in OperationResult result) =>
-            new(-1, endpoint, key.Key, operation)
+        ClientOperation CreateStep(Key key, Operation operation, in OperationResult result) =>
+            new(-1, endpoint, key, operation)
             {
                 CalledAt = _calledAt,
                 ReturnedAt = now,
                 Result = result,
             };
+    }
+
+    // A listing counts as a read of every key that it covers, so the checker finds a phantom as it finds any stale read.
+    private IEnumerable<(Key Key, OperationResult Result)> ReadRanges()
+    {
+        if (transaction.RangeResults is not [var listing, ..])
+            yield break;
+        var range = transaction.Ranges[0];
+        var order = new RangeOrder(range.IsReverse, IsByLeaf: false, Shards: 0);
+        Key[] covered =
+        [
+            .. simulation
+                .Keys.Where(key => order.Contains(range.Interval, key) && !order.Contains(listing.Remaining, key))
+                .Order(Comparer<Key>.Create(order.Compare)),
+        ];
+        var entries = listing.Entries.ToDictionary(entry => entry.Key);
+        Invariant.That(listing.IsSnapshot && entries.Count <= range.Limit);
+        Invariant.That(covered.Where(entries.ContainsKey).SequenceEqual(listing.Entries.Select(entry => entry.Key)));
+        Invariant.That(SnapshotExtent is not null || listing.Remaining is null || entries.Count == range.Limit);
+        // The second range counts the same keys.
+        Invariant.That(
+            transaction.RangeResults is not [_, { Remaining: null } count]
+                || listing.Remaining is not null
+                || count.Count == listing.Count
+        );
+        foreach (var key in covered)
+            yield return (
+                key,
+                entries.TryGetValue(key, out var entry) ? entry.ToResult() : new(ResultKind.Done) { ValueKnown = true }
+            );
     }
 }

@@ -1,5 +1,6 @@
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Simulator.Options;
@@ -185,6 +186,13 @@ internal sealed class TransactionWorkload(Simulation simulation)
     )
     {
         var context = GetContext(endpoint);
+        var ranges =
+            simulation.Options.RangeTransactionRate > 0 && _random.Chance(simulation.Options.RangeTransactionRate)
+                ? ChooseRanges()
+                : [];
+        var isSnapshot = ranges.Length > 0 && _random.OneIn(2);
+        if (isSnapshot)
+            steps = [];
         var machine = new Transaction(
             context,
             [.. steps.Select(step => new TransactionKey(step.Key, mayWrite: !step.Operation.IsGet))],
@@ -193,8 +201,12 @@ internal sealed class TransactionWorkload(Simulation simulation)
         )
         {
             NeedsValidatedReads = _transactions.Count % 3 == 0,
+            Ranges = ranges,
         };
-        var transaction = new SimTransaction(simulation, endpoint.Id, machine, [.. steps.Select(step => step.Operation)]);
+        var transaction = new SimTransaction(simulation, endpoint.Id, machine, [.. steps.Select(step => step.Operation)])
+        {
+            SnapshotExtent = isSnapshot ? _random.Pick(RangeExtent.Page, RangeExtent.Large, RangeExtent.Whole) : null,
+        };
         _transactions.Add(transaction);
         simulation.Log?.Add($"{simulation.NowMs, 7} {transaction} starts");
         var phases = transaction.Run().Select(TrackSlot).GetEnumerator();
@@ -219,6 +231,25 @@ internal sealed class TransactionWorkload(Simulation simulation)
         if (CommitRecord.IsCommit(operation.Value) && _random.Chance(simulation.Options.CommitCleanupRate))
             Schedule(_random.OneIn(2) ? 0 : _random.Next(simulation.Options.LockTimeoutMs), () => CleanSlot(key));
         return phase;
+    }
+
+    // Returns a listing, and sometimes a count of the same keys.
+    private RangeRequest[] ChooseRanges()
+    {
+        var bound = _random.Pick(simulation.Keys).Bytes;
+        var interval = _random.Pick(
+            KeyInterval.All,
+            KeyInterval.All,
+            new KeyInterval(bound, null),
+            new KeyInterval([], [.. bound, 0])
+        );
+        var count = new RangeRequest(interval, int.MaxValue, TimeoutMs: 0) { IsCount = true };
+        var listing = new RangeRequest(interval, _random.Pick(1, 2, 100, 100, int.MaxValue), TimeoutMs: 0)
+        {
+            IsReverse = _random.OneIn(2),
+            WithValues = true,
+        };
+        return _random.OneIn(3) ? [listing, count] : [listing];
     }
 
     // Deleting a commit slot must be safe at any time. To test this, the simulated cleaner prefers slots that are in use.

@@ -137,6 +137,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. PatchedMutants.Groups,
         .. GroupMutants.All,
         .. AtomicReadMutants.All,
+        .. SnapshotMutants.All,
         .. PatchedMutants.Pages,
         .. PageMutants.All,
         new("SlotInRandomCell", () => new Rules { Transactions = new SlotInRandomCell() })

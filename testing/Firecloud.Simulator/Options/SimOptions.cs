@@ -188,6 +188,9 @@ internal sealed record SimOptions
     /// <summary>Gets the probability that a range read starts together with a client call, or 0 for no range reads.</summary>
     public double RangeReadRate { get; init; }
 
+    /// <summary>Gets the probability that a transaction reads a range, or is replaced by a snapshot of one.</summary>
+    public double RangeTransactionRate { get; init; }
+
     /// <summary>Gets the probability that a transaction starts together with a client call, or 0 for no transactions.</summary>
     public double TransactionRate { get; init; }
 
@@ -499,7 +502,7 @@ internal sealed record SimOptions
         + $"weights={string.Join(',', Weights)} affinity={EndpointAffinity} timeout={MeanTimeoutMs} resubmit={ResubmitRate} undo={UndoRate}\n  "
         + $"delay={MaxDelayMs} local={MaxLocalDelayMs} loss={LossRate} duplicates={DuplicateRate} late={ExtraDelayRate:f3}/{MaxExtraDelayMs} ms fifo={Fifo} "
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} heartbeats={ExchangesHeartbeats}/{InterruptsBootstrap} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
-        + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
+        + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate}/{RangeTransactionRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
         + $"commitFaults={CommitFaultRate} mode={PreferredMode} hints={DrawsHints} reads={ReadOnlyBatchRate} unordered={UnorderedRate} "
         + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} lockKeys={UsesLockKeys} countsExpirations={CountsExpirations} {Trees} "

@@ -543,6 +543,7 @@ internal static class Swarms
             .. BackupSwarms.All,
             .. CellLogSwarms.All,
             .. LateWriteSwarms.All,
+            .. SnapshotSwarms.All,
         ];
 
     /// <summary>Returns the swarm that a seed uses by default. Consecutive seeds cycle through all swarms.</summary>

@@ -2,6 +2,8 @@ using System.Runtime.CompilerServices;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Ranges;
 using Firecloud.Server.Resp.Commands.Node;
 using Firecloud.Server.Resp.Execution;
@@ -17,6 +19,9 @@ internal static class RangeCommands
     public const string ListingAtomicity =
         "Not a snapshot. A quorum confirmed that each returned key existed at some point between the request and the response.";
 
+    private const string SnapshotAtomicity =
+        "A snapshot, unless the keys that are read exceed the [limits of one](../concepts/guarantees.md#ranges).";
+
     private const string DeletionAtomicity = "Atomic per key only. A key that is written while the command runs may survive.";
 
     public static readonly CommandSpec[] All =
@@ -28,10 +33,8 @@ internal static class RangeCommands
             Summary =
                 "Returns all keys that match a pattern, in byte order. The command reads only the keys that start with the text before "
                 + "the pattern's first wildcard, so `KEYS app:*` is fast in a large keyspace, but `KEYS *:app` reads every key.",
-            Atomicity = ListingAtomicity,
-            Differences =
-                "Redis returns a point-in-time snapshot. The command fails if the keys total more than "
-                + "`firecloud.advanced.resp.max-output` bytes.",
+            Atomicity = SnapshotAtomicity,
+            Differences = "The command fails if the keys total more than " + "`firecloud.advanced.resp.max-output` bytes.",
             Run = call => call.RunOnRangesAsync(KeysAsync),
         },
         new("FLUSHALL", -1, CommandFlags.Write | CommandFlags.Admin)
@@ -70,7 +73,7 @@ internal static class RangeCommands
                 + "the range is complete. Otherwise, repeat the command with that CURSOR on any node. With LIMIT, a page "
                 + "can be short or empty although keys remain. The command fails if the result exceeds "
                 + "`firecloud.advanced.resp.max-output` bytes.",
-            Atomicity = ListingAtomicity,
+            Atomicity = SnapshotAtomicity,
             Run = call => call.RunOnRangesAsync(RangeAsync),
         },
         new("FIRECLOUD.DELPREFIX", -2, CommandFlags.Write)
@@ -110,6 +113,20 @@ internal static class RangeCommands
     public static KeyInterval GetInterval(CommandCall call, byte[] prefix) =>
         KeyInterval.ForPrefix(prefix[..Math.Min(prefix.Length, call.Server.Node.Limits.MaxKeyBytes + 1)]);
 
+    /// <summary>Returns the response of KEYS in a script, whose transaction validates the listing.</summary>
+    public static ResponseWriter ListInScript(CommandCall call, Workspace workspace) =>
+        Glob.Validate(call[1]) is { } invalid
+            ? Fail(invalid)
+            : writer =>
+            {
+                var interval = DatabaseKeys.ToKeys(call.Database, GetInterval(call, Glob.GetLiteralPrefix(call[1])));
+                var names = new RangeScope(call.Session.User!.Prefixes, call.Database)
+                    .GetParts(interval)
+                    .SelectMany(workspace.ListKeys)
+                    .Select(key => new Key(DatabaseKeys.ToName(key.Bytes)));
+                ScanCommands.WriteKeys(writer, [.. names.Where(name => Glob.Matches(call[1], name.Span))]);
+            };
+
     /// <summary>Returns the error response for a deletion, or null if the deletion did not fail.</summary>
     internal static string? GetDeletionError(string command, RangeDeletion deletion, bool isInOutage)
     {
@@ -137,7 +154,13 @@ internal static class RangeCommands
             return Fail(invalid);
         var found = new List<Key>();
         var bytes = 0L;
-        await foreach (var page in ranges.ReadPagesAsync(GetInterval(call, Glob.GetLiteralPrefix(call[1])), UserRanges.NoLimit))
+        await foreach (
+            var page in ranges.ReadPagesAsync(
+                GetInterval(call, Glob.GetLiteralPrefix(call[1])),
+                UserRanges.NoLimit,
+                RangeExtent.Large
+            )
+        )
         {
             foreach (var key in await MatchAsync(call, call[1], [.. page.Entries.Select(e => e.Key)], bytes))
             {
@@ -161,13 +184,13 @@ internal static class RangeCommands
             return Fail($"ERR {call.Spec.Name}: {invalid}");
         if (options.ContainsKey("COUNT"))
         {
-            var (count, uncounted) = await ranges.CountAsync(interval, limit, query.IsReverse);
+            var (count, uncounted) = await ranges.CountAsync(interval, limit, RangeExtent.Large, query.IsReverse);
             return WithCursor(query.FormatCursor(uncounted), writer => writer.Integer(count));
         }
         var entries = new List<RangeEntry>();
         var bytes = 0L;
         KeyInterval? remaining = null;
-        await foreach (var page in ranges.ReadPagesAsync(interval, limit, query.IsReverse, withValues))
+        await foreach (var page in ranges.ReadPagesAsync(interval, limit, RangeExtent.Large, query.IsReverse, withValues))
         {
             entries.AddRange(page.Entries);
             bytes += page.Entries.Sum(e => (long)e.Key.Length + (e.Value?.Length ?? 0) + Unsafe.SizeOf<RangeEntry>());

@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Text;
 using Firecloud.Actors.Load;
 using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Ranges;
 using Firecloud.Server.Resp.Execution;
@@ -117,7 +118,7 @@ internal static class ServerCommands
             : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true);
         var count = totals is { HasDuplicates: false }
             ? (await DatabaseSizes.CountAsync(ranges, totals))[0].Keys
-            : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, isReverse: false)).Count;
+            : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, RangeExtent.Large)).Count;
         return writer => writer.Integer(count);
     }
 

@@ -28,6 +28,17 @@ internal sealed class EtcdRangeClient(CallInvoker invoker) : IRangeClient
 
     public Task ReadAsync(string prefix, int pageSize, RangeVerifier verifier) => ListAsync(prefix, pageSize, verifier);
 
+    public async Task<long> CountAsync(string prefix)
+    {
+        var request = new RangeRequest
+        {
+            Key = ByteString.CopyFromUtf8(prefix),
+            RangeEnd = EndOf(prefix),
+            CountOnly = true,
+        };
+        return (await _keys.RangeAsync(request)).Count;
+    }
+
     /// <summary>Lists the prefix and then watches it from the next revision, because an etcd watch does not list keys.</summary>
     public async Task<TimeSpan> WatchAsync(string prefix, RangeVerifier verifier)
     {

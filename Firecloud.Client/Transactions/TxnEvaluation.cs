@@ -1,0 +1,149 @@
+using Firecloud.Client.Calls;
+using Firecloud.Client.Keys;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Client.Transactions;
+
+/// <summary>Runs the conditions and operations of a <see cref="Txn"/> on the state that a transaction has read.</summary>
+internal sealed class TxnEvaluation
+{
+    private readonly Txn _txn;
+    private readonly TransactionRunner _runner;
+    private readonly Dictionary<TxnOperation, RangeRequest> _reads = [];
+    private Dictionary<Key, TransactionKey> _keys = [];
+    private Dictionary<RangeRequest, RangeResponse> _ranges = [];
+
+    public TxnEvaluation(Txn txn, TransactionRunner runner)
+    {
+        _txn = txn;
+        _runner = runner;
+        TxnOperation[] steps = [.. txn.ThenOperations, .. txn.ElseOperations];
+        KeyInterval[] deleted =
+        [
+            .. steps
+                .Select(step => step.Range)
+                .Where(range => range?.Action == RangeAction.Delete)
+                .Select(range => range!.Keys.Remaining)
+                .Distinct(),
+        ];
+        foreach (var condition in txn.Conditions.Where(condition => condition.Range is null))
+            Declare(condition.Key, isWritten: false);
+        foreach (var step in steps.Where(step => step.Range is null))
+            Declare(step.Key, !step.Operation.IsGet);
+        Keys = [.. _keys.Values];
+        // A put with a past expiration also deletes its key.
+        var maxDeletes = deleted.Length > 0 ? Transaction.MaxKeys : Keys.Count(key => key.MayWrite);
+        foreach (var step in steps.Where(step => step.Range is not null))
+            _reads[step] = CreateRead(step.Range!, maxDeletes);
+        var counts = txn.Conditions.Select(condition => condition.Range).OfType<KeyRange>().Select(TransactionRanges.ForCount);
+        Ranges = [.. counts.Concat(_reads.Values).Distinct()];
+
+        void Declare(Key key, bool isWritten) =>
+            _keys[key] = new TransactionKey(
+                key,
+                isWritten || _keys.GetValueOrDefault(key) is { MayWrite: true } || IsDeleted(key)
+            );
+
+        bool IsDeleted(Key key) => deleted.Length > 0 && deleted.Any(range => Contains(range, key));
+    }
+
+    /// <summary>Gets the keys that the transaction names.</summary>
+    public TransactionKey[] Keys { get; }
+
+    /// <summary>Gets the distinct range reads of the conditions and of both branches.</summary>
+    public RangeRequest[] Ranges { get; }
+
+    private int MaxValueBytes => _runner.Limits.MaxValueBytes;
+
+    /// <summary>Evaluates the conditions and one branch.</summary>
+    /// <param name="transaction">
+    /// The transaction, or null if <see cref="Keys"/> have been read atomically and are not written.
+    /// </param>
+    /// <returns>The result, or null if the transaction has been aborted or must first lock further keys.</returns>
+    public TxnResult? Run(Transaction? transaction)
+    {
+        if (Ranges.Length > 0)
+        {
+            _keys = transaction!.Keys.ToDictionary(key => key.Key);
+            _ranges = Ranges.Zip(transaction.RangeResults).ToDictionary();
+        }
+        var succeeded = _txn.Conditions.All(Holds);
+        var steps = _txn.GetBranch(succeeded);
+        if (Ranges.Length > 0 && !HasDeletedKeys(transaction!, steps))
+            return null;
+        List<Entry?> entries = [];
+        List<TxnRangeResult> ranges = [];
+        foreach (var step in steps)
+        {
+            if (step.Range is { } range)
+            {
+                entries.Add(null);
+                ranges.Add(Run(range, _ranges[_reads[step]]));
+                continue;
+            }
+            var key = _keys[step.Key];
+            var before = GetEntry(key);
+            if (key.Run(step.Operation, MaxValueBytes) is { Outcome: Outcome.NotANumber or Outcome.TooLarge } failed)
+            {
+                transaction!.Abort(failed);
+                return null;
+            }
+            entries.Add(step.Operation.IsGet || step.Operation.DeletesKey ? before : GetEntry(key));
+        }
+        return new TxnResult(succeeded, entries) { Ranges = ranges.Count == 0 ? [] : ranges };
+    }
+
+    private static RangeRequest CreateRead(RangeOperation range, int maxDeletes) =>
+        range.Action switch
+        {
+            RangeAction.List => TransactionRanges.ForEntries(range.Keys, range.Limit, maxDeletes),
+            RangeAction.Count => TransactionRanges.ForCount(range.Keys),
+            _ => TransactionRanges.ForDeletion(range.Keys),
+        };
+
+    // The key of a lock condition lies within an unbounded interval, but belongs to no range.
+    private static bool Contains(KeyInterval range, Key key) => range.Contains(key.Span) && !ReservedKeys.Contains(key.Span);
+
+    private bool Holds(TxnCondition condition) =>
+        condition.Range is { } range
+            ? condition.Holds(_ranges[TransactionRanges.ForCount(range)].Count)
+            : condition.Holds(_keys[condition.Key].Read);
+
+    // Returns true if the transaction has locked every key of the ranges to delete. Otherwise, it adds the missing keys.
+    private bool HasDeletedKeys(Transaction transaction, IReadOnlyList<TxnOperation> steps)
+    {
+        var deletions = steps.Where(step => step.Range?.Action == RangeAction.Delete).Select(step => _reads[step]).Distinct();
+        Key[] missing = [.. deletions.SelectMany(read => _ranges[read].Entries).Select(entry => entry.Key).Except(_keys.Keys)];
+        if (Transaction.ValidateKeyCount(_keys.Count + missing.Length) is { } refusal)
+        {
+            transaction.Abort(refusal);
+            return false;
+        }
+        foreach (var key in missing)
+            transaction.Acquire(new TransactionKey(key, mayWrite: true));
+        return missing.Length == 0;
+    }
+
+    private TxnRangeResult Run(RangeOperation range, RangeResponse stored)
+    {
+        TransactionKey[] keys = [.. _keys.Values.Where(key => key.MayWrite && Contains(range.Keys.Remaining, key.Key))];
+        if (range.Action == RangeAction.List)
+        {
+            var entries = TransactionRanges.Merge(range.Keys, range.Limit, stored, keys.Select(key => (key.Key, GetEntry(key))));
+            return new TxnRangeResult(entries.Count, entries);
+        }
+        var existing = Array.FindAll(keys, key => key.Changes.Current.Value is not null);
+        if (range.Action == RangeAction.Count)
+            return new TxnRangeResult(stored.Count - keys.Count(key => key.Read.Value is not null) + existing.Length, []);
+        foreach (var key in existing)
+            key.Run(ClientOperations.Delete, MaxValueBytes);
+        return new TxnRangeResult(existing.Length, []);
+    }
+
+    private Entry? GetEntry(TransactionKey key) =>
+        ResultConverter.ToEntry(
+            key.Write is null ? key.Read : key.Run(ClientOperations.Get, MaxValueBytes) with { Version = key.NewVersion }
+        );
+}

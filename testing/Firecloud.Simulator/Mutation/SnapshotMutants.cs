@@ -1,0 +1,68 @@
+using Firecloud.Simulator.Options;
+
+namespace Firecloud.Simulator.Mutation;
+
+/// <summary>Defines the mutants that inject bugs into the snapshots of ranges.</summary>
+internal static class SnapshotMutants
+{
+    public static IReadOnlyList<Mutant> All { get; } =
+    [
+        PatchedMutants.Create(
+            "MarkOmitsWritesInFlight",
+            "A mark does not note the writes that are in flight when it opens.",
+            SnapshotSwarms.Races,
+            new Patch("foreach (var call in [|context.Calls.UndecidedWrites|])", "context.Calls.UndecidedWrites.Take(0)")
+        ),
+        PatchedMutants.Create(
+            "MarkOmitsNewWrites",
+            "A mark does not note the writes that start after it has opened.",
+            SnapshotSwarms.Races,
+            new Patch("[|context.Marks.Note(state, record);|]", "")
+        ),
+        PatchedMutants.Create(
+            "CheckReturnsUndecidedWrite",
+            "A check returns a write that is not chosen.",
+            SnapshotSwarms.Races,
+            new Patch("if ([|state.DecidedUpTo < write.Version|])", "false")
+        ),
+        PatchedMutants.Create(
+            "CheckIgnoresLock",
+            "A check does not wait for the outcome of a replicated lock.",
+            SnapshotSwarms.Races,
+            new Patch("if ([|mark.IsOwnLock(held.Id)|]) return true;", "true")
+        ),
+        PatchedMutants.Create(
+            "CheckWithoutConfirm",
+            "An owner responds to a check without confirming the log ballot.",
+            SnapshotSwarms.Races,
+            new Patch("confirmed: [|status != MarkStatus.Done|]", "true")
+        ),
+        PatchedMutants.Create(
+            "MarkOutlastsBallot",
+            "An owner keeps its marks while another one writes.",
+            SnapshotSwarms.Races,
+            new Patch("[|context.Marks.Clear();|]", "")
+        ),
+        PatchedMutants.Create(
+            "CheckCellsOnce",
+            "A snapshot combines checks that its cells have answered at different instants.",
+            SnapshotSwarms.Cells,
+            new Patch("(_marks.Count == 1 || [|!hasChanges|])", "true")
+        ),
+        PatchedMutants.Create(
+            "RangeWithLocksInMemory",
+            "A transaction that reads a range commits through the log, which does not validate the range.",
+            SnapshotSwarms.Races,
+            new Patch(
+                "[|transaction is { PreferredMode: CommitMode.Log, Ranges.Count: 0 }|]",
+                "transaction.PreferredMode == CommitMode.Log"
+            )
+        ),
+        PatchedMutants.Create(
+            "RangeAfterUncheckedKey",
+            "A transaction does not check its only key after it has read a range.",
+            SnapshotSwarms.Races,
+            new Patch("([|readsRanges|] || all is not", "false")
+        ),
+    ];
+}
