@@ -41,23 +41,30 @@ internal static class FirecloudScans
         Validate(store, range, limit);
         return ReadAsync();
 
+        // A response is empty if the node found only tombstones within its work limit, so several requests may be needed.
         async Task<EntryPage> ReadAsync()
         {
             var request = CreateRequest(store, range, limit, withValues: true);
             var deadlineMs = RangeCalls.NowMs + request.TimeoutMs;
-            var page = await store.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
-            ThrowIfFailed(store, range, page, stop);
-            // A response is empty if the node found only tombstones within its work limit. A larger one starts at the same key,
-            // so that the page remains one snapshot.
-            if (page is { Entries.Count: 0, Remaining: not null } && deadlineMs - RangeCalls.NowMs is > 0 and var remainingMs)
+            for (KeyInterval? unread = null; ; )
             {
-                request = request with { Extent = RangeExtent.Large, TimeoutMs = (int)remainingMs };
-                var larger = await store.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
-                if (larger.Refusal is not { Reason: RefusalCode.TimedOut or RefusalCode.Busy })
-                    page = larger;
-                ThrowIfFailed(store, range, page, stop);
+                var response = await store.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
+                if (unread is not null && response.Refusal is { Reason: RefusalCode.TimedOut or RefusalCode.Busy })
+                    return new EntryPage([], range.FormatCursor(unread));
+                ThrowIfFailed(store, range, response, stop);
+                unread = response.Remaining;
+                var remainingMs = deadlineMs - RangeCalls.NowMs;
+                if (response.Entries.Count > 0 || unread is null || remainingMs <= 0)
+                    return new EntryPage([.. response.Entries.Select(ToEntry)], range.FormatCursor(unread));
+                // A larger snapshot starts at the same key, so that the page shows one instant.
+                var startsAgain = response.IsSnapshot && request.Extent == RangeExtent.Page;
+                request = request with
+                {
+                    Interval = startsAgain ? request.Interval : unread,
+                    Extent = startsAgain ? RangeExtent.Large : request.Extent,
+                    TimeoutMs = (int)remainingMs,
+                };
             }
-            return new EntryPage([.. page.Entries.Select(ToEntry)], range.FormatCursor(page.Remaining));
         }
     }
 

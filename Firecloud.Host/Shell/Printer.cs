@@ -167,7 +167,12 @@ internal static partial class Printer
     {
         output.Write(Encoding.ASCII.GetBytes($"{result.Count}"));
         foreach (var (key, entry) in result.Entries)
-            output.Write([(byte)'\n', .. EscapeValue(key.Bytes, Absent), (byte)'\t', .. EscapeValue(entry.DisplayBytes, Absent)]);
+            output.Write([
+                (byte)'\n',
+                .. EscapeValue(new ReadOnlyMemory<byte>(key.Bytes), Absent),
+                (byte)'\t',
+                .. EscapeValue(entry.DisplayBytes, Absent),
+            ]);
     }
 
     /// <summary>Prints escaped texts in aligned columns, followed by an empty line.</summary>

@@ -55,6 +55,9 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     /// <summary>Gets how much of the interval one response contains, and how consistent it is.</summary>
     public RangeExtent Extent { get; init; }
 
+    /// <summary>Gets the number of pages after which a large snapshot ends. It applies only within the node.</summary>
+    public long MaxPages { get; init; } = long.MaxValue;
+
     /// <summary>Gets a value indicating whether the node may return the number of keys instead of the keys.</summary>
     public bool IsCount { get; init; }
 

@@ -37,6 +37,7 @@ internal sealed class SnapshotAttempt(RangeRead read, ClusterMap map, ISnapshotH
     private long _changeBytes;
     private long _lastCheckMs = host.NowMs;
     private int _serial;
+    private long _pages;
     private bool _hasEnded;
     private bool _needsClose = true;
 
@@ -57,7 +58,7 @@ internal sealed class SnapshotAttempt(RangeRead read, ClusterMap map, ISnapshotH
     // The other half of the time is left for the check.
     private bool IsOutOfTime => RemainingMs < Request.TimeoutMs / 2;
 
-    private bool IsFull => ListedBytes >= host.MaxBytes;
+    private bool IsFull => ListedBytes >= host.MaxBytes || _pages >= Request.MaxPages;
 
     public IEnumerable<Phase> Run()
     {
@@ -193,6 +194,7 @@ internal sealed class SnapshotAttempt(RangeRead read, ClusterMap map, ISnapshotH
         NeedsPromises = page.HasUnequalPromises;
         _hasEnded |= page.HasUnequalPromises;
         range.Add(page);
+        _pages++;
     }
 
     private (bool IsSettled, bool HasChanges) OnChecked(Phase check)

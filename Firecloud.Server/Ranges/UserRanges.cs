@@ -257,10 +257,15 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     private async IAsyncEnumerable<RangeResponse> ReadResponsesAsync(RangeRequest first, long limit)
     {
         var responses = GetMaxResponses(limit);
+        var hasLimit = limit != NoLimit;
         for (var remaining = first.Interval; remaining is not null && limit > 0 && responses > 0; responses--)
         {
-            var page = await ReadPageAsync(first with { Interval = remaining, Limit = (int)Math.Min(limit, first.Limit) });
+            var request = first with { Interval = remaining, Limit = (int)Math.Min(limit, first.Limit), MaxPages = responses };
+            var page = await ReadPageAsync(request);
             yield return page;
+            // A cursor continues a read that has a limit, so its result can remain one snapshot.
+            if (page.IsSnapshot && hasLimit)
+                yield break;
             remaining = page.Remaining;
             limit -= page.Count;
         }

@@ -111,7 +111,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         foreach (var command in new[] { "KEYS *", "DBSIZE", $"SCAN {cursorInCell1}" })
         {
             var response = await redis.ExecuteAsync(command.Split(' '));
-            Assert.Matches("^-NOQUORUM .*cell 1 ", response);
+            Assert.Matches(@"^-NOQUORUM .*cell 1\b", response);
         }
     }
 

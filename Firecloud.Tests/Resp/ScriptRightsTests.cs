@@ -64,7 +64,7 @@ public sealed class ScriptRightsTests(ScriptServerFixture fixture)
     {
         const string Calls =
             "FLUSHALL;CONFIG GET *;CLIENT LIST;CLIENT TRACKING ON;AUTH boss sesame;HELLO 3;RESET;QUIT;MULTI;WATCH k;SUBSCRIBE c;"
-            + "EVAL x 0;SCRIPT FLUSH;KEYS *;FIRECLOUD.LOCK job me 1000;FIRECLOUD.DELPREFIX app:;FIRECLOUD.MEMBER ABORT";
+            + "EVAL x 0;SCRIPT FLUSH;SCAN 0;FIRECLOUD.LOCK job me 1000;FIRECLOUD.DELPREFIX app:;FIRECLOUD.MEMBER ABORT";
         const string Forward = "return redis.pcall(unpack(ARGV))";
         const string Reserved = "\0firecloud\0k";
         await using var client = await fixture.ConnectAsync();

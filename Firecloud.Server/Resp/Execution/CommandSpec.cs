@@ -1,6 +1,7 @@
 // Each Redis command is defined as data. The same definition drives command dispatch, the output of COMMAND, and the generated
 // docs/reference/redis-commands.md.
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Execution;
@@ -222,6 +223,9 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// delegate that writes the response.
     /// </summary>
     public Func<CommandCall, ResponseWriter>? Plan { get; init; }
+
+    /// <summary>Gets the handler with which a script runs a command that has no <see cref="Plan"/>, or null.</summary>
+    public Func<CommandCall, Workspace, ResponseWriter>? PlanInScript { get; init; }
 
     /// <summary>
     /// The asynchronous variant of Plan, for a pipelined command that yields while it is being prepared. The handler sets either

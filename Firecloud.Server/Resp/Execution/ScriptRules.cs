@@ -47,7 +47,8 @@ internal static class ScriptRules
         !call.IsAdmin
         && (
             (call.Spec.Plan is not null && IsDataCommand(call.Spec))
-            || call.Spec.Name is "KEYS" or "PING" or "ECHO" or "SELECT" or "TIME" or "INFO" or "PUBLISH" or "SPUBLISH"
+            || call.Spec.PlanInScript is not null
+            || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "INFO" or "PUBLISH" or "SPUBLISH"
         );
 
     private static bool IsDataCommand(CommandSpec spec) =>

@@ -5,7 +5,6 @@ using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Limits;
-using Firecloud.Server.Resp.Commands.Keyspace;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
 
@@ -81,7 +80,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
     private long NowMs => Client.Server.Time.MonotonicMs();
 
     private bool IsNextStepExpensive =>
-        _command is { Spec.IsExpensive: true } or { IsLong: true } or { Spec.Name: "KEYS" }
+        _command is { Spec.IsExpensive: true } or { IsLong: true } or { Spec.PlanInScript: not null }
         || (_interpreter?.HasLargeObjects ?? invocation.Script.IsLarge);
 
     // An expensive step runs on the work queue, so that it does not block other clients.
@@ -299,8 +298,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace
             );
         if (rejection is not null)
             call.Response = Responses.Fail(rejection);
-        else if (call.Spec.Name == "KEYS")
-            call.Response = RangeCommands.ListInScript(call, workspace);
+        else if (call.Spec.PlanInScript is { } plan)
+            call.Response = plan(call, workspace);
         else
             call.Plan();
         _database = call.Database;

@@ -59,6 +59,7 @@ internal static class BackupSwarms
         {
             SnapshotRate = 4.0 / options.Operations,
             FaultFreeLatencyLimitMs = 0,
+            UsesLockKeys = false, // A backup contains no locks.
             AnnounceIntervalMs = 50, // Makes idle nodes tick often, so that a replica's pause for a snapshot can time out.
         };
 }

@@ -36,6 +36,7 @@ internal static class RangeCommands
             Atomicity = SnapshotAtomicity,
             Differences = "The command fails if the keys total more than " + "`firecloud.advanced.resp.max-output` bytes.",
             Run = call => call.RunOnRangesAsync(KeysAsync),
+            PlanInScript = ListInScript,
         },
         new("FLUSHALL", -1, CommandFlags.Write | CommandFlags.Admin)
         {
@@ -113,20 +114,6 @@ internal static class RangeCommands
     public static KeyInterval GetInterval(CommandCall call, byte[] prefix) =>
         KeyInterval.ForPrefix(prefix[..Math.Min(prefix.Length, call.Server.Node.Limits.MaxKeyBytes + 1)]);
 
-    /// <summary>Returns the response of KEYS in a script, whose transaction validates the listing.</summary>
-    public static ResponseWriter ListInScript(CommandCall call, Workspace workspace) =>
-        Glob.Validate(call[1]) is { } invalid
-            ? Fail(invalid)
-            : writer =>
-            {
-                var interval = DatabaseKeys.ToKeys(call.Database, GetInterval(call, Glob.GetLiteralPrefix(call[1])));
-                var names = new RangeScope(call.Session.User!.Prefixes, call.Database)
-                    .GetParts(interval)
-                    .SelectMany(workspace.ListKeys)
-                    .Select(key => new Key(DatabaseKeys.ToName(key.Bytes)));
-                ScanCommands.WriteKeys(writer, [.. names.Where(name => Glob.Matches(call[1], name.Span))]);
-            };
-
     /// <summary>Returns the error response for a deletion, or null if the deletion did not fail.</summary>
     internal static string? GetDeletionError(string command, RangeDeletion deletion, bool isInOutage)
     {
@@ -172,6 +159,20 @@ internal static class RangeCommands
         }
         return writer => ScanCommands.WriteKeys(writer, found);
     }
+
+    // The script's transaction validates the listing.
+    private static ResponseWriter ListInScript(CommandCall call, Workspace workspace) =>
+        Glob.Validate(call[1]) is { } invalid
+            ? Fail(invalid)
+            : writer =>
+            {
+                var interval = DatabaseKeys.ToKeys(call.Database, GetInterval(call, Glob.GetLiteralPrefix(call[1])));
+                var names = new RangeScope(call.Session.User!.Prefixes, call.Database)
+                    .GetParts(interval)
+                    .SelectMany(workspace.ListKeys)
+                    .Select(key => new Key(DatabaseKeys.ToName(key.Bytes)));
+                ScanCommands.WriteKeys(writer, [.. names.Where(name => Glob.Matches(call[1], name.Span))]);
+            };
 
     private static async Task<ResponseWriter> RangeAsync(CommandCall call, UserRanges ranges)
     {
