@@ -228,7 +228,9 @@ internal sealed class RespConnection : IClientContext
         try
         {
             await using var registration = _context.ConnectionClosed.Register(StartGracePeriod);
-            await using var graceRegistration = _readsStopped.Token.Register(OnGracePeriodEnded);
+            using var abandoned = new CancellationTokenSource(Timeout.InfiniteTimeSpan, Server.Time);
+            await using var stopRegistration = abandoned.Token.Register(StopWork);
+            await using var graceRegistration = _readsStopped.Token.Register(() => OnGracePeriodEnded(abandoned));
             await ServeAsync();
         }
         finally
@@ -258,11 +260,12 @@ internal sealed class RespConnection : IClientContext
         _input.Wake();
     }
 
-    // Stops all work if the connection was reset. A half-closed socket still counts as connected, so its commands continue.
-    private void OnGracePeriodEnded()
+    // The writes of a connection that was reset get one more request timeout, because a pause or a takeover may have delayed them.
+    // A half-closed socket still counts as connected, so its commands continue.
+    private void OnGracePeriodEnded(CancellationTokenSource abandoned)
     {
         if (Socket is { Connected: false })
-            StopWork();
+            abandoned.CancelAfter(Server.Node.Settings.RequestTimeoutMs);
     }
 
     private void StartGracePeriod()
