@@ -10,7 +10,8 @@ namespace Firecloud.Client.Transactions;
 /// A callback that receives the tentative result of each attempt, and can throw to prevent the commit. The callback must throw if
 /// the filter has discarded a value.
 /// </param>
-internal sealed record TxnRestrictions(bool MayLock, ReadFilter Filter, Action<TxnResult> BeforeCommit);
+/// <param name="MaxListedBytes">See <see cref="TxnEvaluation.MaxListedBytes"/>.</param>
+internal sealed record TxnRestrictions(bool MayLock, ReadFilter Filter, Action<TxnResult> BeforeCommit, long MaxListedBytes);
 
 /// <summary>Executes the transactions whose keys are known in advance.</summary>
 internal static class ConditionalTransactions
@@ -50,7 +51,10 @@ internal static class ConditionalTransactions
         using var call = new TransactionCall(store, cancellationToken);
         if (Transaction.ValidateRangeCount(txn.RangeCount) is { } refusal)
             call.ThrowIfFailed(refusal);
-        var evaluation = new TxnEvaluation(txn, store.Transactions);
+        var evaluation = new TxnEvaluation(txn, store.Transactions)
+        {
+            MaxListedBytes = restrictions?.MaxListedBytes ?? long.MaxValue,
+        };
         TxnResult? result = null;
         var isPlainRead =
             restrictions is null && evaluation.Ranges.Length == 0 && !Array.Exists(evaluation.Keys, key => key.MayWrite);

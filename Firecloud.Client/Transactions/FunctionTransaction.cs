@@ -125,6 +125,7 @@ internal sealed class FunctionTransaction(
 
     public Task<long> DeleteRangeAsync(KeyRange range) => RunOnRangeAsync(range, async writes =>
         {
+            TransactionRanges.ThrowIfAllKeys(range);
             var stored = await ReadAsync(TransactionRanges.ForDeletion(range)).ConfigureAwait(false);
             Key[] keys =
             [

@@ -46,7 +46,7 @@ public interface ITransaction
     Task<long> CountAsync(KeyRange range);
 
     /// <summary>Deletes all keys of a range when the transaction commits. They count toward its limit of 8,192 keys.</summary>
-    /// <param name="range">The keys to delete.</param>
+    /// <param name="range">The keys to delete, which must not be all keys.</param>
     /// <returns>The number of keys that are deleted.</returns>
     /// <inheritdoc cref="EntriesAsync" path="/exception"/>
     Task<long> DeleteRangeAsync(KeyRange range);

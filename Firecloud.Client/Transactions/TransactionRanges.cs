@@ -8,6 +8,8 @@ namespace Firecloud.Client.Transactions;
 /// <summary>Creates the range reads of transactions, and merges their responses with a transaction's own writes.</summary>
 internal static class TransactionRanges
 {
+    public const string AllKeysError = "The range contains every key, so it cannot be deleted. Specify a prefix or an end.";
+
     /// <summary>Returns a read that still finds enough keys if the transaction has deleted some of them.</summary>
     public static RangeRequest ForEntries(KeyRange range, int? limit, int maxDeletes) =>
         new(range.Remaining, int.CreateSaturating((long)(limit ?? int.MaxValue) + maxDeletes), TimeoutMs: 0)
@@ -22,6 +24,15 @@ internal static class TransactionRanges
     /// Returns a read of the keys to delete. One more than a transaction can write shows that there are too many.
     /// </summary>
     public static RangeRequest ForDeletion(KeyRange range) => new(range.Remaining, Transaction.MaxKeys + 1, TimeoutMs: 0);
+
+    /// <summary>Returns true if a range contains every key, which is probably the result of an empty prefix.</summary>
+    public static bool HasAllKeys(KeyRange range) => range.Remaining is { Start: [] or [0], End: null };
+
+    public static void ThrowIfAllKeys(KeyRange range)
+    {
+        if (HasAllKeys(range))
+            throw new ArgumentException(AllKeysError, nameof(range));
+    }
 
     /// <summary>Returns true if two responses to the same request have the same keys and versions.</summary>
     public static bool AreEqual(RangeResponse first, RangeResponse second) =>

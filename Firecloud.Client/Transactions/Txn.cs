@@ -180,12 +180,13 @@ public sealed class TxnOperation
     {
         ArgumentNullException.ThrowIfNull(range);
         ArgumentOutOfRangeException.ThrowIfLessThan(limit ?? 1, 1, nameof(limit));
-        Key = new Key(range.Remaining.Start);
+        if (action == RangeAction.Delete)
+            TransactionRanges.ThrowIfAllKeys(range);
         Operation = action == RangeAction.Delete ? ClientOperations.Delete : ClientOperations.Get;
         Range = new RangeOperation(action, range, limit);
     }
 
-    /// <summary>Gets the key, or the start of the <see cref="Range"/>.</summary>
+    /// <summary>Gets the key, unless the operation has a <see cref="Range"/>.</summary>
     internal Key Key { get; }
 
     /// <summary>Gets the operation on the key, or on each key of the <see cref="Range"/>.</summary>
@@ -244,7 +245,7 @@ public sealed class TxnOperation
     /// Creates an operation that deletes all keys of a range. They count toward the transaction's limit of 8,192 keys. Its result
     /// is in <see cref="TxnResult.Ranges"/>.
     /// </summary>
-    /// <param name="range">The keys to delete.</param>
+    /// <param name="range">The keys to delete, which must not be all keys.</param>
     public static TxnOperation DeleteRange(KeyRange range) => new(RangeAction.Delete, range);
 }
 

@@ -9,9 +9,11 @@ namespace Firecloud.Client.Transactions;
 /// <summary>Runs the conditions and operations of a <see cref="Txn"/> on the state that a transaction has read.</summary>
 internal sealed class TxnEvaluation
 {
+    private const int BytesPerListedKey = 64;
+
     private readonly Txn _txn;
     private readonly TransactionRunner _runner;
-    private readonly Dictionary<TxnOperation, RangeRequest> _reads = [];
+    private readonly Dictionary<(IReadOnlyList<TxnOperation> Branch, int Index), RangeRequest> _reads = [];
     private Dictionary<Key, TransactionKey> _keys = [];
     private Dictionary<RangeRequest, RangeResponse> _ranges = [];
 
@@ -33,10 +35,8 @@ internal sealed class TxnEvaluation
         foreach (var step in steps.Where(step => step.Range is null))
             Declare(step.Key, !step.Operation.IsGet);
         Keys = [.. _keys.Values];
-        // A put with a past expiration also deletes its key.
-        var maxDeletes = deleted.Length > 0 ? Transaction.MaxKeys : Keys.Count(key => key.MayWrite);
-        foreach (var step in steps.Where(step => step.Range is not null))
-            _reads[step] = CreateRead(step.Range!, maxDeletes);
+        AddReads(txn.ThenOperations);
+        AddReads(txn.ElseOperations);
         var counts = txn.Conditions.Select(condition => condition.Range).OfType<KeyRange>().Select(TransactionRanges.ForCount);
         Ranges = [.. counts.Concat(_reads.Values).Distinct()];
 
@@ -54,6 +54,9 @@ internal sealed class TxnEvaluation
 
     /// <summary>Gets the distinct range reads of the conditions and of both branches.</summary>
     public RangeRequest[] Ranges { get; }
+
+    /// <summary>Gets the limit for the sum of <see cref="GetListedBytes"/> over the operations.</summary>
+    public long MaxListedBytes { get; init; } = long.MaxValue;
 
     private int MaxValueBytes => _runner.Limits.MaxValueBytes;
 
@@ -75,12 +78,19 @@ internal sealed class TxnEvaluation
             return null;
         List<Entry?> entries = [];
         List<TxnRangeResult> ranges = [];
-        foreach (var step in steps)
+        var listedBytes = 0L;
+        foreach (var (index, step) in steps.Index())
         {
             if (step.Range is { } range)
             {
                 entries.Add(null);
-                ranges.Add(Run(range, _ranges[_reads[step]]));
+                ranges.Add(Run(range, _ranges[_reads[(steps, index)]]));
+                listedBytes += GetListedBytes(ranges[^1]);
+                if (listedBytes > MaxListedBytes)
+                {
+                    transaction!.Abort(CreateListingRefusal());
+                    return null;
+                }
                 continue;
             }
             var key = _keys[step.Key];
@@ -95,16 +105,41 @@ internal sealed class TxnEvaluation
         return new TxnResult(succeeded, entries) { Ranges = ranges.Count == 0 ? [] : ranges };
     }
 
-    private static RangeRequest CreateRead(RangeOperation range, int maxDeletes) =>
-        range.Action switch
-        {
-            RangeAction.List => TransactionRanges.ForEntries(range.Keys, range.Limit, maxDeletes),
-            RangeAction.Count => TransactionRanges.ForCount(range.Keys),
-            _ => TransactionRanges.ForDeletion(range.Keys),
-        };
+    /// <summary>Returns the approximate size of a listing in a response.</summary>
+    public static long GetListedBytes(TxnRangeResult result) =>
+        result.Entries.Sum(row => (long)BytesPerListedKey + row.Key.Bytes.Length + row.Value.StoredBytes.Length);
+
+    // Returns how many keys of a range a step may delete. A put with a past expiration also deletes its key.
+    private static int GetMaxDeletes(TxnOperation step, KeyInterval range) =>
+        step.Operation.IsGet ? 0
+        : step.Range is not { } deleted ? (range.Contains(step.Key.Span) ? 1 : 0)
+        : deleted.Keys.Remaining.Intersect(range) is null ? 0
+        : Transaction.MaxKeys;
 
     // The key of a lock condition lies within an unbounded interval, but belongs to no range.
     private static bool Contains(KeyInterval range, Key key) => range.Contains(key.Span) && !ReservedKeys.Contains(key.Span);
+
+    private void AddReads(IReadOnlyList<TxnOperation> steps)
+    {
+        for (var i = 0; i < steps.Count; i++)
+        {
+            if (steps[i].Range is not var (action, keys, limit))
+                continue;
+            var maxDeletes = Math.Min(Transaction.MaxKeys, steps.Take(i).Sum(earlier => GetMaxDeletes(earlier, keys.Remaining)));
+            _reads[(steps, i)] = action switch
+            {
+                RangeAction.List => TransactionRanges.ForEntries(keys, limit, maxDeletes),
+                RangeAction.Count => TransactionRanges.ForCount(keys),
+                _ => TransactionRanges.ForDeletion(keys),
+            };
+        }
+    }
+
+    private OperationResult CreateListingRefusal() =>
+        OperationResult.Refused(
+            RefusalCode.BadRequest,
+            $"The listings of the transaction exceed the limit of {MaxListedBytes} bytes. Nothing was written. Specify a lower limit."
+        );
 
     private bool Holds(TxnCondition condition) =>
         condition.Range is { } range
@@ -114,7 +149,8 @@ internal sealed class TxnEvaluation
     // Returns true if the transaction has locked every key of the ranges to delete. Otherwise, it adds the missing keys.
     private bool HasDeletedKeys(Transaction transaction, IReadOnlyList<TxnOperation> steps)
     {
-        var deletions = steps.Where(step => step.Range?.Action == RangeAction.Delete).Select(step => _reads[step]).Distinct();
+        var ranges = steps.Select(step => step.Range).Where(range => range?.Action == RangeAction.Delete);
+        var deletions = ranges.Select(range => TransactionRanges.ForDeletion(range!.Keys)).Distinct();
         Key[] missing = [.. deletions.SelectMany(read => _ranges[read].Entries).Select(entry => entry.Key).Except(_keys.Keys)];
         if (Transaction.ValidateKeyCount(_keys.Count + missing.Length) is { } refusal)
         {
@@ -134,7 +170,7 @@ internal sealed class TxnEvaluation
             var entries = TransactionRanges.Merge(range.Keys, range.Limit, stored, keys.Select(key => (key.Key, GetEntry(key))));
             return new TxnRangeResult(entries.Count, entries);
         }
-        var existing = Array.FindAll(keys, key => key.Changes.Current.Value is not null);
+        var existing = Array.FindAll(keys, key => key.Changes.HasValue(key.WallMs));
         if (range.Action == RangeAction.Count)
             return new TxnRangeResult(stored.Count - keys.Count(key => key.Read.Value is not null) + existing.Length, []);
         foreach (var key in existing)

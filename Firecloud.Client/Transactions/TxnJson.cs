@@ -3,7 +3,6 @@ using System.Text.Json;
 using System.Text.Unicode;
 using Firecloud.Client.Entries;
 using Firecloud.Client.Keys;
-using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 
@@ -207,9 +206,9 @@ internal static class TxnJson
                 (int?)TakeNumber(json, "limit", 1, int.MaxValue)
             ),
             "count" => TxnOperation.Count(TakeRange(json)),
-            "deleteRange" => TakeRange(json) is var range && range.Bounds != KeyInterval.All
+            "deleteRange" => TakeRange(json) is var range && !TransactionRanges.HasAllKeys(range)
                 ? TxnOperation.DeleteRange(range)
-                : throw json.Fail("prefix", PrefixDeletion.EmptyPrefixError),
+                : throw json.Fail("prefix", TransactionRanges.AllKeysError),
             _ => TxnOperation.Increment(
                 TakeKey(json),
                 (json.Take("delta") ?? 1L) as long?

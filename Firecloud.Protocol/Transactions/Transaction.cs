@@ -32,6 +32,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     private readonly long _startMs = context.NowMs;
     private int _timeoutMs = timeoutMs;
     private int _lockTimeoutMs = context.LockTimeoutMs;
+    private bool _isGateRefused;
     private SortedSet<int>? _silentCells; // The cells in which a request has failed without a response.
 
     /// <summary>
@@ -48,8 +49,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// <summary>Gets the contents of <see cref="Ranges"/> for the current evaluation, without the transaction's writes.</summary>
     public IReadOnlyList<RangeResponse> RangeResults { get; internal set; } = [];
 
-    /// <summary>Gets or sets how often the ranges have been read.</summary>
-    internal int RangeReadCount { get; set; }
+    /// <summary>Gets the key that attempts lock first, so that the writers of a range take turns, or null.</summary>
+    internal TransactionKey? Gate { get; private set; }
 
     /// <summary>Gets the latest attempt. There is one as soon as <see cref="Run"/> has yielded a phase.</summary>
     public TransactionAttempt? Attempt { get; private set; }
@@ -185,6 +186,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     private void PrepareRetry()
     {
         var keepsKeys = Attempt!.IsTooLargeForLog;
+        PrepareGate();
         if (!keepsKeys)
             Keys.RemoveRange(keys.Length, Keys.Count - keys.Length);
         if (BlockedKey is { } blocked)
@@ -199,6 +201,25 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             key.IsAcquired = false;
             key.IsContended |= MayLockReads && Attempts >= MaxOptimisticAttempts && !keepsKeys;
         }
+    }
+
+    private void PrepareGate()
+    {
+        var writtenKey = Keys.Find(key => key.MayWrite);
+        if (_isGateRefused || Ranges is not [var range, ..] || (Gate ?? writtenKey) is not { Part: var part })
+            return;
+        // The lock that was in the way has probably ended by the time that the gate opens.
+        IsBlockedInRange &= Gate is not null;
+        // The name of the lock extends the range's start, and so is within the same key prefixes of a user.
+        var key = new Key(LockNames.ToKey([.. range.Interval.Start, byte.MaxValue]));
+        Gate = new TransactionKey(key, mayWrite: false) { IsContended = true, Part = part };
+    }
+
+    // The gate only saves attempts, so a client that may not lock it continues without.
+    internal void OnGateRefused()
+    {
+        _isGateRefused = true;
+        Gate = null;
     }
 
     internal void DoubleLockTimeout() => _lockTimeoutMs = Math.Min(2 * _lockTimeoutMs, TransactionLock.MaxBaseTimeoutMs);

@@ -24,6 +24,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
 
     private State _state = State.Acquiring;
     private readonly int _firstLockTimeoutMs = transaction.LockTimeoutMs;
+    private int _rangeReadCount;
     private long? _evaluationStartMs; // The start of the first evaluation.
     private Dictionary<Key, OperationResult>? _unavailable;
 
@@ -64,6 +65,8 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     {
         foreach (var key in Keys)
             GetPart(key.Part).Keys.Add(key);
+        if (transaction.Gate is { } gate)
+            GetPart(gate.Part).Keys.Add(gate);
         do
         {
             foreach (var phase in PrepareSlots())
@@ -324,7 +327,22 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
 
     private IEnumerable<Phase> ReadAndCheck()
     {
-        // First wait for the lock that blocked the last attempt. This cannot deadlock, because no other lock is held yet.
+        if (transaction.Gate is { IsAcquired: false } gate)
+        {
+            var turn = CreateRead([gate], TransactionStep.AlwaysWaits, isUrgent: false);
+            yield return turn;
+            if (turn.Results[0].Reason is RefusalCode.PermissionDenied or RefusalCode.BadRequest or RefusalCode.DiskFull)
+            {
+                transaction.OnGateRefused();
+                Fail();
+            }
+            else
+                OnRead([gate], turn);
+            if (HasFailed)
+                yield break;
+        }
+        // First wait for the lock that blocked the last attempt. This cannot deadlock, because only the gate is held yet, for
+        // which no holder of a lock waits.
         if (transaction.IsBlockedInRange)
         {
             transaction.IsBlockedInRange = false;
@@ -375,7 +393,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     private Phase CreateRangeRead(TransactionId[] locks)
     {
         // Writes that depend on a busy range need other keys each time, unless the range stands still for a moment.
-        var holdsRange = locks.Length > 0 && ++transaction.RangeReadCount > MaxOptimisticRangeReads;
+        var holdsRange = locks.Length > 0 && ++_rangeReadCount > MaxOptimisticRangeReads;
         var timeoutMs = (int)Math.Clamp(RemainingUntilCommitMs, 1, int.MaxValue);
         return new Phase([], timeoutMs)
         {
@@ -395,7 +413,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         transaction.RangeResults = [response, .. response.Others];
         transaction.IsBlockedInRange = response.HasConflict;
         if (response.Refusal is { } refusal)
-            transaction.Result ??= refusal;
+            transaction.Result ??= refusal.Reason == RefusalCode.TimedOut ? transaction.CreateTimeout() : refusal;
         else if (response.HasConflict)
             transaction.ExtendTimeout(transaction.ContendedTimeoutMs);
         if (response.Refusal is not null || response.HasConflict)
@@ -457,7 +475,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
             var hasSucceeded = HasSucceeded(result, key.Key);
             if (hasSucceeded || result.Outcome != Outcome.Conflict)
                 continue;
-            transaction.BlockedKey ??= key;
+            transaction.BlockedKey ??= key == transaction.Gate ? null : key;
             key.IsContended = transaction.MayLockReads;
         }
     }

@@ -206,7 +206,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         var stored = (_ranges ??= new()).List(range).Select(entry => (entry.Key, true));
         var changed = _entries.Values.Where(entry => entry.HasChanges && range.Contains(entry.Key.Span));
         return new RangeOrder(IsReverse: false, IsByLeaf: false, Shards: 0)
-            .Overlay(stored, changed.Select(entry => (entry.Key, entry.Changes.Current.Value is not null)))
+            .Overlay(stored, changed.Select(entry => (entry.Key, entry.Changes.HasValue(entry.WallMs))))
             .Where(item => item.Value)
             .Select(item => item.Key);
     }

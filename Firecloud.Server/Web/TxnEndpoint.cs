@@ -103,10 +103,10 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
             }
         }
 
-        void OnForbiddenKey(Key key)
+        void OnForbiddenKey(byte[] key)
         {
             isAudited = audit.Kind != AuditKind.Off;
-            written = [LockNames.TrimPrefix(key.Span).ToArray()];
+            written = [key];
         }
 
         void Audit()
@@ -142,7 +142,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
     }
 
     // Authorizes both the success and the failure branch up front, because the branch is chosen only after the keys are locked.
-    private async Task<bool> AuthorizeAsync(HttpContext context, Txn txn, bool mayWrite, Action<Key> onForbiddenKey)
+    private async Task<bool> AuthorizeAsync(HttpContext context, Txn txn, bool mayWrite, Action<byte[]> onForbiddenKey)
     {
         var user = WebAccess.GetUser(context);
         var required = mayWrite ? AccessLevel.Write : AccessLevel.Read;
@@ -155,7 +155,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         {
             if (AccessPolicy.Authorize(user, required, LockNames.TrimPrefix(key.Span).ToArray()) == AccessDecision.Allowed)
                 continue;
-            onForbiddenKey(key);
+            onForbiddenKey(LockNames.TrimPrefix(key.Span).ToArray());
             await DenyAsync($"the key or lock at $.{list}[{index}]");
             return false;
         }
@@ -164,7 +164,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         {
             if (user.Prefixes.Count == 0 || user.Scope.GetParts(range).Any(part => part == range))
                 continue;
-            onForbiddenKey(new Key(range.Start));
+            onForbiddenKey(Describe(range));
             await DenyAsync($"the whole range at $.{list}[{index}]");
             return false;
         }
@@ -185,6 +185,9 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
             throw ResultConverter.GetException(refusal, CancellationToken.None)!;
         var expected = TxnSize.Estimate(txn, keys, node.LargeValues);
         expected.Validate(node.Limits);
+        // The size of a listing is unknown, so it reserves the most that it may return.
+        if (txn.ThenOperations.Concat(txn.ElseOperations).Any(step => step.Range?.Action == RangeAction.List))
+            expected = expected with { ReturnedBytes = TxnSize.GetReturnedLimit(node.Limits) };
         return expected with { ReadBytes = expected.ReadBytes + keys.Count * LargeValueSizes.MinBytes };
     }
 
@@ -200,7 +203,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         var hasOutgrown = false;
         try
         {
-            var restrictions = new TxnRestrictions(mayLock, reads.OnRead, BeforeCommit);
+            var restrictions = new TxnRestrictions(mayLock, reads.OnRead, BeforeCommit, TxnSize.GetReturnedLimit(limits));
             return await ConditionalTransactions.ExecuteAsync(
                 store.WithFlow(account.Flow),
                 txn,
@@ -260,5 +263,13 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         GetElements(txn).Where(each => each.Range is not null).Select(each => (each.List, each.Index, each.Range!.Remaining));
 
     private static byte[][] GetWrittenKeys(IEnumerable<TxnOperation> steps) =>
-        [.. steps.Where(step => !step.Operation.IsGet).Select(step => step.Key).Distinct().Select(key => key.Bytes)];
+        [
+            .. steps
+                .Where(step => !step.Operation.IsGet)
+                .Select(step => step.Range is { } range ? Describe(range.Keys.Remaining) : step.Key.Bytes)
+                .Distinct(BytesComparer.Instance),
+        ];
+
+    private static byte[] Describe(KeyInterval range) =>
+        [.. "range["u8, .. range.Start, (byte)',', .. range.End ?? [], (byte)')'];
 }

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Client.Transactions;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 
@@ -11,7 +12,6 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
 {
     private const int MinReturnedLimitBytes = 2 << 20;
     private const int ReadLimitFactor = 4;
-    private const int BytesPerListedKey = 64;
 
     /// <summary>Gets the memory for the values and for their JSON form, in bytes.</summary>
     public long MemoryBytes => ReadBytes + ReturnedBytes * RequestAccount.ResponseBytesPerStoredByte;
@@ -40,15 +40,11 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
     /// Returns the entries read by the transaction's gets and listings, which are those whose values appear in the response.
     /// </summary>
     public static IEnumerable<Entry> GetReturned(Txn txn, TxnResult result) =>
-        result
-            .Entries.Where((_, i) => txn.GetBranch(result.Succeeded)[i].Operation.IsGet)
-            .OfType<Entry>()
-            .Concat(result.Ranges.SelectMany(range => range.Entries).Select(row => row.Value));
+        GetRead(txn, result).Concat(result.Ranges.SelectMany(range => range.Entries).Select(row => row.Value));
 
     /// <summary>Returns the <see cref="ReturnedBytes"/> of a result.</summary>
     public static long GetReturnedBytes(Txn txn, TxnResult result) =>
-        GetReturned(txn, result).Sum(entry => (long)entry.StoredBytes.Length)
-        + result.Ranges.SelectMany(range => range.Entries).Sum(row => (long)row.Key.Bytes.Length + BytesPerListedKey);
+        GetRead(txn, result).Sum(entry => (long)entry.StoredBytes.Length) + result.Ranges.Sum(TxnEvaluation.GetListedBytes);
 
     /// <summary>
     /// Throws if the size exceeds the limits. They are needed because a user may always run one request, regardless of its size.
@@ -72,5 +68,9 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
         }
     }
 
-    private static long GetReturnedLimit(SizeLimits limits) => Math.Max(2L * limits.MaxValueBytes, MinReturnedLimitBytes);
+    /// <summary>Returns the limit of <see cref="ReturnedBytes"/>.</summary>
+    public static long GetReturnedLimit(SizeLimits limits) => Math.Max(2L * limits.MaxValueBytes, MinReturnedLimitBytes);
+
+    private static IEnumerable<Entry> GetRead(Txn txn, TxnResult result) =>
+        result.Entries.Where((_, i) => txn.GetBranch(result.Succeeded)[i].Operation.IsGet).OfType<Entry>();
 }

@@ -1,5 +1,6 @@
 using Firecloud.Client;
 using Firecloud.Tests.Resp;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -68,6 +69,40 @@ public sealed class RangeTransactionTests(RangeServerFixture servers)
         Assert.Equal([2, 2, 1], result.Ranges.Select(range => range.Count));
         Assert.Equal("b=old c=new", Format(result.Ranges[0].Entries));
         Assert.Equal("d=new", Format(Assert.Single((await Client.ExecuteAsync(txn)).Ranges).Entries));
+    }
+
+    [Fact]
+    public async Task Range_without_a_start_can_be_read_but_all_keys_cannot_be_deleted()
+    {
+        await FillAsync("a");
+        var result = await Client.ExecuteAsync(
+            new Txn().Then(TxnOperation.Entries(KeyRange.Before(_prefix + "b") with { IsReverse = true }, limit: 1))
+        );
+        Assert.Equal("a=old", Format(result.Ranges[0].Entries));
+        Assert.Throws<ArgumentException>(() => TxnOperation.DeleteRange(KeyRange.Prefix("")));
+        await Assert.ThrowsAsync<ArgumentException>(() => Client.TransactAsync(tx => tx.DeleteRangeAsync(KeyRange.All)));
+    }
+
+    [Fact]
+    public async Task Concurrent_writers_of_a_range_take_turns()
+    {
+        const int Callers = 24;
+        var client = Client.WithTimeout(Polling.Timeout);
+        var runs = 0;
+        var counts = await Task.WhenAll(
+            Enumerable
+                .Range(0, Callers)
+                .Select(caller =>
+                    client.TransactAsync(tx =>
+                    {
+                        Interlocked.Increment(ref runs);
+                        tx.Put(_prefix + caller, "taken");
+                        return tx.CountAsync(Range);
+                    })
+                )
+        );
+        Assert.Equal(Enumerable.Range(1, Callers), counts.Select(count => (int)count).Order());
+        Assert.InRange(runs, Callers, 4 * Callers);
     }
 
     [Fact]

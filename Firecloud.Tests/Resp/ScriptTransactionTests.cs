@@ -37,6 +37,8 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
         Assert.Equal(Enumerable.Range(1, 30), responses.Select(ParseInteger).Order());
         await using var client = await fixture.ConnectAsync();
         Assert.Equal(30, ParseInteger(await client.ExecuteAsync("EVAL", Clear, "0", prefix)));
+        const string Expired = "redis.call('SET', ARGV[1], 1, 'PXAT', 1) return #redis.call('KEYS', ARGV[1])";
+        Assert.Equal(0, ParseInteger(await client.ExecuteAsync("EVAL", Expired, "0", prefix)));
     }
 
     [Theory]

@@ -66,6 +66,16 @@ public sealed class WebTxnTests(RangeServerFixture servers) : IDisposable
         await PostAsync(403, "{'else':[{'op':'deleteRange','start':'@'}]}");
         await PostAsync(400, "{'then':[{'op':'deleteRange','prefix':''}]}");
         await PostAsync(400, "{'then':[{'op':'count'}]}");
+        await PostAsync(403, "{'then':[{'op':'count','prefix':''}]}");
+    }
+
+    [Fact]
+    public async Task Txn_is_refused_as_soon_as_its_repeated_listings_exceed_the_response_limit()
+    {
+        await Client.PutAsync(_prefix + "a", new byte[100_000]);
+        var listings = string.Join(',', Enumerable.Repeat("{'op':'entries','prefix':'@'}", 128));
+        var refused = await PostAsync(400, $"{{'then':[{listings}]}}");
+        Assert.StartsWith("The listings of the transaction exceed", (string?)refused["error"], StringComparison.Ordinal);
     }
 
     [Fact]

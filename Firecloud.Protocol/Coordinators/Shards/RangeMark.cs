@@ -56,6 +56,9 @@ internal sealed class RangeMark(RecordVersion id, MarkRequest opened)
     /// <summary>Returns true if the key is within the intervals of the latest request.</summary>
     public bool Covers(Key key) => Contains(Request.Intervals, key);
 
+    public bool Overlaps(IReadOnlyList<KeyInterval> others) =>
+        Request.Intervals.Any(own => others.Any(other => own.Intersect(other) is not null));
+
     public bool IsOwnLock(TransactionId lockId) => Transaction?.Locks.Contains(lockId) == true;
 
     /// <summary>Notes a record if its key is within the intervals of the mark.</summary>

@@ -384,7 +384,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         _ballot.AllowsBlindWrites
         && pending.Request.Arrival is not { DepartureUs: > 0 }
         && !context.Reserve.IsActive
-        && !context.Marks.Holds.Contains(state.Key)
+        && !context.Marks.Holds.Affects(state)
         && context.Rules.Moves.AllowsBlindWrites(Role)
         && context.Rules.KeyCache.CanWriteBlindly(pending.Request, pending.IsFirstAttempt, state.PendingPrepare is not null);
 
@@ -407,6 +407,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         var request = pendingOperation.Request;
         var operation = pendingOperation.Request.Operation;
+        if (context.Marks.Holds.TryExempt(state, operation))
+            Transactions.Resume(state);
         if (operation is CheckOperation check)
             Transactions.Check(state, check, pendingOperation, confirmed);
         else if (operation.Kind == OperationKind.Finish)

@@ -225,6 +225,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     private void Resume(LockQueue queue)
     {
         var state = queue.State;
+        if (context.Marks.Holds.Affects(state))
+            queue.Waiters.ForEach(waiter => context.Marks.Holds.TryExempt(state, waiter.Pending.Request.Operation));
         context.LockWaits.Take(queue, (pending, _) =>
         {
             var operation = pending.Request.Operation;

@@ -111,9 +111,7 @@ internal sealed class KeyTransaction
     /// <returns>The result that the operation would have returned outside a transaction, but without a version.</returns>
     public OperationResult Run(Operation operation, int maxValueBytes, long wallMs)
     {
-        // Treat the value as absent if an earlier operation of this transaction set an expiration time that has already passed.
-        var earliestMs = wallMs - _initial.ClockUncertaintyMs;
-        if (_expiry == ExpiryRule.At && _record.EffectiveExpiresAt != 0 && _record.EffectiveExpiresAt <= earliestMs)
+        if (HasSetPastExpiry(wallMs))
         {
             _record = Record.None;
             _expiry = ExpiryRule.None;
@@ -179,4 +177,13 @@ internal sealed class KeyTransaction
                 ExpiresAt = expiresAt,
                 LeaseMs = leaseMs,
             };
+
+    /// <summary>Returns true if the next operation would find a value.</summary>
+    public bool HasValue(long wallMs) => _record.Value is not null && !HasSetPastExpiry(wallMs);
+
+    // The value counts as absent if an earlier operation of this transaction set an expiration time that has already passed.
+    private bool HasSetPastExpiry(long wallMs) =>
+        _expiry == ExpiryRule.At
+        && _record.EffectiveExpiresAt != 0
+        && _record.EffectiveExpiresAt <= wallMs - _initial.ClockUncertaintyMs;
 }

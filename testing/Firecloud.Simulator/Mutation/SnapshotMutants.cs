@@ -64,5 +64,23 @@ internal static class SnapshotMutants
             SnapshotSwarms.Races,
             new Patch("([|readsRanges|] || all is not", "false")
         ),
+        PatchedMutants.Create(
+            "ListingHidesLock",
+            "A listing reads beneath a lock without making the check wait for it.",
+            SnapshotSwarms.Races,
+            new Patch("[|context.Marks.Note(state, state.Latest!);|]", "")
+        ),
+        PatchedMutants.Create(
+            "ListingIgnoresPromises",
+            "A snapshot uses the slice of a replica that has not promised the ballots of the owner.",
+            SnapshotSwarms.Races,
+            new Patch("_hasEnded |= [|page.HasUnequalPromises|];", "false")
+        ),
+        PatchedMutants.Create(
+            "PassHeldWrite",
+            "A transaction passes an earlier write that waits for a hold.",
+            SnapshotSwarms.AllFaults,
+            new Patch("&& [|Passes(state, operation)|]", "false")
+        ),
     ];
 }

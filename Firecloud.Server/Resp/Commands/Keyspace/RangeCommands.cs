@@ -22,6 +22,9 @@ internal static class RangeCommands
     private const string SnapshotAtomicity =
         "A snapshot, unless the keys that are read exceed the [limits of one](../concepts/guarantees.md#ranges).";
 
+    // A command in a script cannot be interrupted. This takes about half a second, and allows for 32 MiB of ordinary keys.
+    private const long MaxMatchingStepsInScript = 1 << 27;
+
     private const string DeletionAtomicity = "Atomic per key only. A key that is written while the command runs may survive.";
 
     public static readonly CommandSpec[] All =
@@ -171,7 +174,12 @@ internal static class RangeCommands
                     .GetParts(interval)
                     .SelectMany(workspace.ListKeys)
                     .Select(key => new Key(DatabaseKeys.ToName(key.Bytes)));
-                ScanCommands.WriteKeys(writer, [.. names.Where(name => Glob.Matches(call[1], name.Span))]);
+                var budget = MaxMatchingStepsInScript;
+                Key[] matches = [.. names.Where(name => budget >= 0 && Glob.Matches(call[1], name.Span, ref budget))];
+                if (budget < 0)
+                    writer.Error("ERR The pattern is too expensive to match inside a script. Start it with a longer prefix.");
+                else
+                    ScanCommands.WriteKeys(writer, matches);
             };
 
     private static async Task<ResponseWriter> RangeAsync(CommandCall call, UserRanges ranges)
