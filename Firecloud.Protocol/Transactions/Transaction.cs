@@ -228,6 +228,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     internal void StopLockingReads()
     {
         MayLockReads = false;
+        OnGateRefused();
         foreach (var key in Keys)
             key.IsContended = false;
     }

@@ -21,12 +21,10 @@ public sealed class RangeSnapshotTests
         Horseshoe,
     }
 
-    [Fact]
-    public Task Listings_and_quotas_are_exact_while_transactions_move_rows() => RunAsync(Disturbance.None);
-
     [Theory, Trait("Category", "Extended")]
-    [InlineData(Disturbance.SecondCell), InlineData(Disturbance.KilledOwner), InlineData(Disturbance.Horseshoe)]
-    public Task Listings_and_quotas_stay_exact_when_the_cluster_changes(Disturbance disturbance) => RunAsync(disturbance);
+    [InlineData(Disturbance.None), InlineData(Disturbance.SecondCell)]
+    [InlineData(Disturbance.KilledOwner), InlineData(Disturbance.Horseshoe)]
+    public Task Listings_and_quotas_are_exact_while_transactions_move_rows(Disturbance disturbance) => RunAsync(disturbance);
 
     [Fact, Trait("Category", "Extended")]
     public async Task Snapshot_of_100000_keys_completes_while_64_clients_write_into_it()

@@ -260,7 +260,7 @@ internal sealed class RespConnection : IClientContext
         _input.Wake();
     }
 
-    // The writes of a connection that was reset get one more request timeout, because a pause or a takeover may have delayed them.
+    // The writes of a reset connection get one more request timeout, because a pause or a takeover may have delayed them.
     // A half-closed socket still counts as connected, so its commands continue.
     private void OnGracePeriodEnded(CancellationTokenSource abandoned)
     {
