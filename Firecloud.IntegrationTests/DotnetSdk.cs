@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Runtime.InteropServices;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
@@ -20,6 +21,10 @@ internal static class DotnetSdk
         foreach (var name in inherited.ToList())
             info.Environment.Remove(name);
         info.Environment["MSBUILDDISABLENODEREUSE"] = "1";
+        // Aspire runs the SDK's dnx command, which a link to dotnet alone does not put on the path.
+        var sdk = Path.GetFullPath(Path.Combine(RuntimeEnvironment.GetRuntimeDirectory(), "../../.."));
+        info.Environment["PATH"] += Path.PathSeparator + sdk;
+        info.Environment["ASPIRE_CLI_TELEMETRY_OPTOUT"] = "1";
         return Command.RunAsync(info, maxDuration: Timeout);
     }
 

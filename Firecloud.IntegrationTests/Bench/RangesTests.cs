@@ -55,7 +55,7 @@ public sealed class RangesTests
         var report = new Report(rows, metrics.Zip(results).ToDictionary(p => p.First, p => new List<Sample> { p.Second }), "");
 
         Assert.Equal(
-            [Verdict.Met, Verdict.Missed, Verdict.Missed, Verdict.Missed, Verdict.Met, Verdict.Missed],
+            [Verdict.Met, Verdict.Missed, Verdict.Missed, Verdict.Missed, Verdict.Met, Verdict.Met, Verdict.Missed],
             rows.Select(report.Judge).Where(verdict => verdict != Verdict.NoTarget)
         );
 
@@ -66,6 +66,7 @@ public sealed class RangesTests
                 [RangeMetrics.WatchStart] = watch,
                 [RangeMetrics.SlowestWatchStart] = watch,
                 [RangeMetrics.OrderedRead] = rate,
+                [RangeMetrics.CountCpu] = read,
             };
     }
 

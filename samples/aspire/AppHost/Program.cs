@@ -1,6 +1,6 @@
 var builder = DistributedApplication.CreateBuilder(args);
 
 var store = builder.AddFirecloud("store", nodes: 4);
-builder.AddProject<Projects.Web>("web").WithReference(store).WaitFor(store);
+builder.AddDotnetProject("web", "../Web/Web.csproj").WithReference(store).WaitFor(store);
 
 builder.Build().Run();

@@ -1,5 +1,6 @@
 using Aspire.Hosting;
 using Aspire.Hosting.ApplicationModel;
+using Aspire.Hosting.Dotnet;
 using Aspire.Hosting.Testing;
 using Xunit;
 
@@ -63,7 +64,7 @@ public sealed class AppHostTests : IDisposable
         var builder = await DistributedApplicationTestingBuilder.CreateAsync<Projects.AppHost>(_deadline.Token);
         var store = builder.CreateResourceBuilder<FirecloudResource>("store");
         var orleans = builder.AddOrleans("orleans").WithClustering(store).WithGrainStorage("Default", store);
-        builder.CreateResourceBuilder<ProjectResource>("web").WithReference(orleans);
+        builder.CreateResourceBuilder<DotnetProjectResource>("web").WithReference(orleans);
         store.WithEnvironment("FIRECLOUD__STORAGE__CACHES", "cache:*");
         if (dataDirectory is not null)
             store.WithDataDirectory(dataDirectory);
