@@ -379,6 +379,10 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
             );
             Cluster.Start(0, heapLimit: HeapBytes);
             await Cluster.UntilReadyAsync();
+            // A single node has its quorum before it listens for Redis clients.
+            await Polling.UntilAsync(async () =>
+                await Record.ExceptionAsync(() => RespClient.ExecuteOnceAsync(Port, "PING")) is null
+            );
         }
 
         public async Task DisposeAsync() => await Cluster.DisposeAsync();

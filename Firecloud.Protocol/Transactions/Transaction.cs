@@ -210,6 +210,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             return;
         // The lock that was in the way has probably ended by the time that the gate opens.
         IsBlockedInRange &= Gate is not null;
+        // The holder of the gate may have to wait for several other transactions.
+        _lockTimeoutMs = Math.Max(_lockTimeoutMs, Math.Min(3 * context.LockTimeoutMs, TransactionLock.MaxBaseTimeoutMs));
         // The name of the lock extends the range's start, and so is within the same key prefixes of a user.
         var key = new Key(LockNames.ToKey([.. range.Interval.Start, byte.MaxValue]));
         Gate = new TransactionKey(key, mayWrite: false) { IsContended = true, Part = part };

@@ -125,6 +125,23 @@ public sealed class CommitLogTests
     }
 
     [Fact]
+    public void Write_that_waits_for_a_held_range_runs_before_a_later_lock()
+    {
+        var open = new MarkRequest(MarkAction.Open, [KeyInterval.All]);
+        var id = MarkCodec.DecodeResponse(_owner.Run(A, ToOperation(open)).Value!).Id;
+        _owner.Send(A, Make.Put("undecided"));
+        _owner.Send(A, ToOperation(open with { Action = MarkAction.Check, Id = id, Serial = 1 }));
+        Assert.Equal(ReplyStatus.Waiting, _owner.ReplyTo(_owner.Send(B, Make.Put("held")))?.Status);
+
+        var acquire = TransactionStep.CreateLock(new TransactionLock(_owner.Attempt, default, 1, 250), 1, isSpeculative: true);
+
+        Assert.Equal("held", Make.Text(_owner.Run(B, acquire).Value));
+
+        static Operation ToOperation(MarkRequest request) =>
+            new() { Kind = OperationKind.Snapshot, Value = MarkCodec.Encode(request) };
+    }
+
+    [Fact]
     public void Atomic_read_waits_for_a_write_that_has_been_sent()
     {
         _owner.Send(B, Make.Put("new"));

@@ -75,12 +75,18 @@ internal static class SnapshotMutants
             "A snapshot uses the slice of a replica that has not promised the ballots of the owner.",
             SnapshotSwarms.Races,
             new Patch("_hasEnded |= [|page.HasUnequalPromises|];", "false")
-        ),
+        ) with
+        {
+            UnitTest = "Snapshot_starts_again_if_the_replicas_have_promised_different_ballots",
+        },
         PatchedMutants.Create(
             "PassHeldWrite",
             "A transaction passes an earlier write that waits for a hold.",
             SnapshotSwarms.AllFaults,
             new Patch("&& [|Passes(state, operation)|]", "false")
-        ),
+        ) with
+        {
+            UnitTest = "Write_that_waits_for_a_held_range_runs_before_a_later_lock",
+        },
     ];
 }
