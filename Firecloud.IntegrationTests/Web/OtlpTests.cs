@@ -61,6 +61,7 @@ public sealed partial class OtlpTests : IDisposable
         }
         string[] spanPath = ["00000000000000c1", HttpSpanName, "Put", "gateway Put", "owner Put", "replica Accept"];
         await WaitUntilAsync(() => GetSpanPaths(trace).Any(spanPath.SequenceEqual));
+        Assert.DoesNotContain(_received, r => r.Body.AsSpan().IndexOf("/keys/k"u8) >= 0);
         await WaitUntilAsync(() =>
             _received.Any(r => r.Path == "/v1/metrics" && r.Body.AsSpan().IndexOf("firecloud.votes.reachable"u8) >= 0)
         );

@@ -18,9 +18,6 @@ internal sealed class LargeValueSizes
     // allocates the slots.
     private long[]? _slots;
 
-    /// <summary>Gets a value indicating whether any large value has been recorded since the node started.</summary>
-    public bool HasRecordedAny => _slots is not null;
-
     /// <summary>Gets the keys that hold collections stored as B+-trees.</summary>
     public TreeKeys Trees { get; } = new();
 
