@@ -125,6 +125,18 @@ public sealed class CommitLogTests
     }
 
     [Fact]
+    public void Deposed_owner_cannot_complete_the_check_of_a_mark()
+    {
+        var open = new MarkRequest(MarkAction.Open, [KeyInterval.All]);
+        var id = MarkCodec.DecodeResponse(_owner.Run(A, ToOperation(open)).Value!).Id;
+        TakeOver(1).Run(B, Make.Put("new"));
+
+        var reply = _owner.Run(A, ToOperation(open with { Action = MarkAction.Check, Id = id, Serial = 1 }));
+
+        Assert.NotEqual(ReplyStatus.Done, reply.Status);
+    }
+
+    [Fact]
     public void Write_that_waits_for_a_held_range_runs_before_a_later_lock()
     {
         var open = new MarkRequest(MarkAction.Open, [KeyInterval.All]);
@@ -136,9 +148,6 @@ public sealed class CommitLogTests
         var acquire = TransactionStep.CreateLock(new TransactionLock(_owner.Attempt, default, 1, 250), 1, isSpeculative: true);
 
         Assert.Equal("held", Make.Text(_owner.Run(B, acquire).Value));
-
-        static Operation ToOperation(MarkRequest request) =>
-            new() { Kind = OperationKind.Snapshot, Value = MarkCodec.Encode(request) };
     }
 
     [Fact]
@@ -483,6 +492,9 @@ public sealed class CommitLogTests
 
         Assert.Equal(ReplyStatus.Done, new Node(_replicas, 2).Read(A, [3, 2, 1]).Status);
     }
+
+    private static Operation ToOperation(MarkRequest request) =>
+        new() { Kind = OperationKind.Snapshot, Value = MarkCodec.Encode(request) };
 
     private static Key FindKey(int shard) =>
         Enumerable.Range(0, 100).Select(i => new Key($"key{i}")).First(key => key.Shard(Shards) == shard);

@@ -36,7 +36,10 @@ internal static class SnapshotMutants
             "An owner responds to a check without confirming the log ballot.",
             SnapshotSwarms.Races,
             new Patch("confirmed: [|status != MarkStatus.Done|]", "true")
-        ),
+        ) with
+        {
+            UnitTest = "Deposed_owner_cannot_complete_the_check_of_a_mark",
+        },
         PatchedMutants.Create(
             "MarkOutlastsBallot",
             "An owner keeps its marks while another one writes.",
