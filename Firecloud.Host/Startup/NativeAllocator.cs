@@ -12,6 +12,9 @@ internal static class NativeAllocator
 {
     private const string ArenaVariable = "MALLOC_ARENA_MAX";
 
+    private const string MapThresholdVariable = "MALLOC_MMAP_THRESHOLD_";
+    private const long SmallHeapBytes = 1L << 30;
+
     /// <summary>The index of <c>starttime</c> among the fields after the program name in proc_pid_stat(5).</summary>
     private const int StartTimeIndex = 19;
 
@@ -27,6 +30,10 @@ internal static class NativeAllocator
             || Environment.ProcessPath is not { } program
         )
             return;
+        // By default, glibc raises this threshold after a large block is freed. Such blocks then fragment the arena, for which a
+        // small container has no room.
+        if (MemoryPlan.AvailableBytes < SmallHeapBytes)
+            _ = Libc.setenv(Libc.ToCString(MapThresholdVariable), Libc.ToCString("131072"), overwrite: 0);
         // The new runtime creates its diagnostics socket under the same name. The socket may not exist, so errors are ignored.
         _ = Libc.unlink(Libc.ToCString(GetDiagnosticsSocketPath()));
         var arguments = File.ReadAllText("/proc/self/cmdline").Split('\0')[..^1];

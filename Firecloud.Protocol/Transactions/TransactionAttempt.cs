@@ -392,7 +392,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
 
     private Phase CreateRangeRead(TransactionId[] locks)
     {
-        // Writes that depend on a busy range need other keys each time, unless the range stands still for a moment.
+        // Writes that depend on a busy range need other keys each time, unless other writes pause for a moment.
         var holdsRange = locks.Length > 0 && ++_rangeReadCount > MaxOptimisticRangeReads;
         var timeoutMs = (int)Math.Clamp(RemainingUntilCommitMs, 1, int.MaxValue);
         return new Phase([], timeoutMs)

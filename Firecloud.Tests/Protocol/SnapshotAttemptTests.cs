@@ -11,7 +11,7 @@ namespace Firecloud.Tests.Protocol;
 public sealed class SnapshotAttemptTests
 {
     [Fact]
-    public void Snapshot_starts_again_if_the_replicas_have_promised_different_ballots()
+    public void Snapshot_is_retried_if_the_replicas_have_promised_different_ballots()
     {
         Assert.True(Run(hasUnequalPromises: false).Result?.IsSnapshot);
 

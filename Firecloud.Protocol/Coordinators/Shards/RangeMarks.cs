@@ -17,10 +17,10 @@ internal sealed class RangeMarks(ProposerContext context)
     private const int MaxIdleMs = 5000;
     private const int MaxResponseBytes = 1 << 20;
 
-    // A check that is still waiting after this time says so, so that its gateway does not suspect the owner.
+    // A check that is still waiting after this time reports that, so that its gateway does not suspect the owner.
     private const int ReportWaitMs = 20;
 
-    // A check that cannot complete is answered after this time, so that its reader can observe its deadline.
+    // A check that cannot complete receives a response after this time, so that its reader can observe its deadline.
     private const int MaxWaitMs = RangeHolds.MaxHoldMs + 50;
 
     private readonly List<RangeMark> _marks = [];

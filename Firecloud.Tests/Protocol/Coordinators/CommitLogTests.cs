@@ -267,8 +267,10 @@ public sealed class CommitLogTests
         _owner.Send(Slot, _owner.PrepareCommit("new", [A, B]));
         _owner.DeliverLog(3);
 
-        TakeOver(1, quorum: [0, 1]);
+        var ballot = TakeOver(1, quorum: [0, 1]).GetBallot(LogSlots.Keys[0]);
 
+        var slots = LogSlots.Keys.Select(key => _replicas.Stores[1].Get(LogSlots.Shard, key).Record).Where(slot => slot.Exists);
+        Assert.Equal([ballot], slots.Select(slot => slot.Version.Ballot).Distinct());
         Assert.Equal("old", TakeOver(2, quorum: [1, 2, 3]).Get(A));
     }
 

@@ -228,10 +228,14 @@ public sealed class InterruptedWriteTests
         Assert.Equal("interrupted", Make.Text(owner.ReplyTo(1)?.Value));
     }
 
-    [Theory]
-    [InlineData(1, true)]
-    [InlineData(2, false)]
-    public void Preferred_member_replaces_a_failed_owner_without_a_request(int self, bool takesOver)
+    [Fact]
+    public void Preferred_member_replaces_a_failed_owner_without_a_request()
+    {
+        AssertTakeoverAfterDelay(self: 1, takesOver: true);
+        AssertTakeoverAfterDelay(self: 2, takesOver: false);
+    }
+
+    private void AssertTakeoverAfterDelay(int self, bool takesOver)
     {
         var member = new OwnerHarness(_replicas, self);
         member.Proposer.ObserveBallot(0, Make.Ballot(1));

@@ -1,7 +1,9 @@
 // Tests gets on the shard owner and on other coordinators. Each safety rule for reads in docs/internals/protocol.md has a test
 // here.
+using Firecloud.Protocol.Coordinators.Shards;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -146,7 +148,11 @@ public class OwnerReadTests
         foreach (var store in replicas.Stores)
             store.CrashVector = store.CrashVector.WithIncarnation(2, 1);
         replicas.Stores[0].RaisePurgeWatermark(0, Make.Version(1, 2));
-        owner.Deliver(0, 1);
+        var call = Assert.IsType<RecordCall>(Assert.Single(owner.Proposer.Context.Calls.PendingRecordCalls));
+        Assert.True(call.GetNewest(replicas.Configuration.Votes, Rules.Protocol).Record.Exists);
+        owner.Deliver(0);
+        Assert.False(call.GetNewest(replicas.Configuration.Votes, Rules.Protocol).Record.Exists);
+        owner.Deliver(1);
         owner.DeliverAll();
         Assert.Equal((ReplyStatus.Done, null), (owner.ReplyTo(1)!.Status, owner.ReplyTo(1)!.Value));
         Assert.False(GetStored(replicas.Stores[0]).Ballot == owner.Ballot, "The deleted value must not be written back.");

@@ -48,7 +48,7 @@ internal static class SnapshotMutants
         ),
         PatchedMutants.Create(
             "CheckCellsOnce",
-            "A snapshot combines checks that its cells have answered at different instants.",
+            "A snapshot combines checks that its cells have completed at different instants.",
             SnapshotSwarms.Cells,
             new Patch("(_marks.Count == 1 || [|!hasChanges|])", "true")
         ),
@@ -80,7 +80,7 @@ internal static class SnapshotMutants
             new Patch("_hasEnded |= [|page.HasUnequalPromises|];", "false")
         ) with
         {
-            UnitTest = "Snapshot_starts_again_if_the_replicas_have_promised_different_ballots",
+            UnitTest = "Snapshot_is_retried_if_the_replicas_have_promised_different_ballots",
         },
         PatchedMutants.Create(
             "PassHeldWrite",
