@@ -93,6 +93,8 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         await AwaitVotesAsync(2, 1);
         await Cluster.Node(1).ForceRecoveryAsync(Timeout);
         await AwaitVotesAsync(3, 0, 1);
+        // The master can count the vote before it has installed the configuration that discards the other members.
+        await AwaitStatusAsync(0, s => s.Epoch >= Epochs.ForcedRecoveryJump);
 
         // Member 3 restarts with an empty store, and first contacts member 2, which the forced recovery has discarded.
         await CrashAsync(0, 1);
