@@ -17,6 +17,9 @@ internal struct LatestArrival
 
     public long Ms { get; private set; }
 
+    /// <summary>Returns one write that may have come from any gateway.</summary>
+    public static LatestArrival At(long arrivedMs) => new() { _otherMs = arrivedMs, Ms = arrivedMs };
+
     /// <summary>Returns the time since an arrival, or the maximum if there was none.</summary>
     public static int ToAgeMs(long ms, long nowMs) => ms == 0 ? int.MaxValue : (int)Math.Clamp(nowMs - ms, 0, int.MaxValue);
 
@@ -41,6 +44,14 @@ internal struct LatestArrival
     {
         _otherMs = Math.Max(_otherMs, arrivedMs);
         Ms = Math.Max(Ms, arrivedMs);
+    }
+
+    /// <summary>Adds all the writes of another instance.</summary>
+    public void Add(LatestArrival other)
+    {
+        if (other._gatewayUs > 0)
+            Add(other._gateway, other._gatewayUs, other.Ms);
+        Add(other._otherMs);
     }
 
     /// <summary>

@@ -56,7 +56,7 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         }
         ref var entry = ref Add(key.Hash, scope.Effect);
         if (previous is null)
-            entry.AddUnknown(EarlierOwners.TakeoverMs);
+            entry.AddUnknown(LatestArrival.At(EarlierOwners.TakeoverMs));
         if (isListed || !storesRecord)
             Interim.Set(key.Hash, entry.Latest, isExact: hasListedParts);
 
@@ -139,15 +139,15 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
     {
         var gateway = request.Id.Client;
         var by = arrival.OvertakenBy;
-        ref var entry = ref GetOrAdd(request.Key.Hash, record, knownMs: 0, nowMs);
+        ref var entry = ref GetOrAdd(request.Key.Hash, record, knownMs: 0, nowMs, request);
         // The effects of earlier owners' writes are unknown, so they are not replacements.
         var earlier = by == OvertakenBy.Replacement ? null : entry.Earlier;
         var otherMs = by == OvertakenBy.Replacement ? 0 : EarlierOwners.GetUnknownUntilMs(shard);
         otherMs = Math.Max(otherMs, entry.GetOvertaking(by, arrival.Scope.Effect).GetOtherMs(gateway, arrival.DepartureUs));
         foreach (var part in arrival.Scope.Parts)
         {
-            var overtaking = GetOrAdd(GetHash(request.Key, part), record, knownMs: 0, nowMs).GetOvertaking(by, part.Effect);
-            otherMs = Math.Max(otherMs, overtaking.GetOtherMs(gateway, arrival.DepartureUs));
+            ref var partEntry = ref GetOrAdd(GetHash(request.Key, part), record, knownMs: 0, nowMs, request);
+            otherMs = Math.Max(otherMs, partEntry.GetOvertaking(by, part.Effect).GetOtherMs(gateway, arrival.DepartureUs));
         }
         if (otherMs == long.MaxValue)
             return new LaterWrite(Token: 0, AgeMs: 0);
@@ -176,22 +176,34 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         record.RecentRequests is [.., var last] ? RecordVersion.Max(record.Modified, last.Version) : record.Modified;
 
     // The caller records a write at knownMs, which makes the earlier history of the key irrelevant.
-    private ref Entry GetOrAdd(ulong keyHash, Record? record, long knownMs, long nowMs)
+    private ref Entry GetOrAdd(ulong keyHash, Record? record, long knownMs, long nowMs, Request? departed = null)
     {
         _entries ??= new Entry[BitOperations.RoundUpToPowerOf2((uint)Math.Clamp(maxCachedKeys / 4, MinEntries, MaxEntries))];
         ref var entry = ref _entries[(int)keyHash & (_entries.Length - 1)];
         if (entry.KeyHash == keyHash)
             return ref entry;
-        var lastMs = entry.EvictedMs <= knownMs ? 0 : Math.Max(entry.UntracedMs, GetWrittenByMs(record, entry.EvictedMs, nowMs));
-        var latestMs = entry.Latest[0].Ms;
+        var last = entry.Evicted.Ms <= knownMs ? default : EstimateLastWrite(entry, record, departed, nowMs);
+        var evicted = entry.Evicted;
+        evicted.Add(entry.Latest[0]);
+        evicted.Add(entry.Earlier?.Ms ?? 0);
         entry = new Entry
         {
             KeyHash = keyHash,
-            EvictedMs = Math.Max(entry.EvictedMs, Math.Max(latestMs, entry.Earlier?.Ms ?? 0)),
-            UntracedMs = entry.IsUntraced ? Math.Max(entry.UntracedMs, latestMs) : entry.UntracedMs,
+            Evicted = evicted,
+            UntracedMs = entry.IsUntraced ? Math.Max(entry.UntracedMs, entry.Latest[0].Ms) : entry.UntracedMs,
         };
-        entry.AddUnknown(lastMs);
+        entry.AddUnknown(last);
         return ref entry;
+    }
+
+    // The time of the record's version and the writes of all displaced keys are both upper bounds. Only the second knows the
+    // gateway, without which the writes of a client that has left would overtake its own writes of the keys that they displace.
+    private LatestArrival EstimateLastWrite(in Entry entry, Record? record, Request? departed, long nowMs)
+    {
+        var evicted = entry.Evicted;
+        var lastMs = Math.Max(entry.UntracedMs, GetWrittenByMs(record, evicted.Ms, nowMs));
+        var otherMs = departed?.Arrival is { } arrival ? evicted.GetOtherMs(departed.Id.Client, arrival.DepartureUs) : evicted.Ms;
+        return lastMs >= Math.Min(otherMs, evicted.Ms) ? evicted : LatestArrival.At(lastMs);
     }
 
     private long GetWrittenByMs(Record? record, long maxMs, long nowMs)
@@ -220,14 +232,14 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         public int ListedAtTakeover;
 
         // The latest arrival among the keys that this entry has held before, and among those that were only settled.
-        public long EvictedMs;
+        public LatestArrival Evicted;
         public long UntracedMs;
         public bool IsUntraced;
 
-        public void AddUnknown(long arrivedMs)
+        public void AddUnknown(LatestArrival writes)
         {
             foreach (ref var latest in Latest[..(LatestArrivals.IndexOf(WriteEffect.Unknown) + 1)])
-                latest.Add(arrivedMs);
+                latest.Add(writes);
         }
 
         public readonly LatestArrival GetOvertaking(OvertakenBy by, WriteEffect delayed)

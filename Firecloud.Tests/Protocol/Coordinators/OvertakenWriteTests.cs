@@ -228,6 +228,24 @@ public sealed class OvertakenWriteTests
         Assert.Equal(ReplyStatus.Done, RunDeparted(departureMs: StartMs).Status);
     }
 
+    [Theory]
+    [InlineData(0, false)]
+    [InlineData(1, true)]
+    public void Displaced_writes_of_one_gateway_are_still_ordered_by_their_arrival(int offsetMs, bool isOvertaken)
+    {
+        _owner = CreateOwner(self: 1, above: _owner.Ballot, maxCachedKeys: 16);
+        Advance(1000);
+        var departureMs = _nowMs;
+        Advance(50);
+        Run(OwnGateway, Make.Put("first"), arrivedMs: departureMs + offsetMs);
+        for (var i = 0; i < 100; i++)
+            Run(OwnGateway, Operation.Delete(), arrivedMs: departureMs, new Key($"key{i}"));
+
+        var reply = RunDeparted(departureMs);
+        // The gateway compares a reported age with the departure, and a token of 0 needs no comparison.
+        Assert.Equal(isOvertaken, reply.LaterWrite is { Token: 0 } or { AgeMs: <= 50 });
+    }
+
     private static WriteScope ParseScope(string text) =>
         text.Split(' ') switch
         {
