@@ -106,6 +106,8 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
         output.WriteLine(LabTables.FormatRun([result]));
         foreach (var missed in result.MissedTargets)
             output.WriteLine($"missed: {missed}");
+        foreach (var failure in result.Failures)
+            output.WriteLine($"failed: {failure}");
         Assert.Empty(result.Failures);
         return result;
     }
