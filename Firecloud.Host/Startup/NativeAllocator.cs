@@ -30,8 +30,8 @@ internal static class NativeAllocator
             || Environment.ProcessPath is not { } program
         )
             return;
-        // By default, glibc raises this threshold after a large block is freed. Such blocks then fragment the arena, for which a
-        // small container has no room.
+        // By default, glibc raises this threshold after a large block is freed. Such blocks then fragment the arena, which can
+        // exceed the memory limit of a small container.
         if (MemoryPlan.AvailableBytes < SmallHeapBytes)
             _ = Libc.setenv(Libc.ToCString(MapThresholdVariable), Libc.ToCString("131072"), overwrite: 0);
         // The new runtime creates its diagnostics socket under the same name. The socket may not exist, so errors are ignored.

@@ -42,7 +42,7 @@ internal sealed class RangeMark(RecordVersion id, MarkRequest opened)
     /// <summary>Gets or sets the monotonic time at which that request arrived, in milliseconds.</summary>
     public long RequestedMs { get; set; }
 
-    /// <summary>Gets or sets a value indicating whether the gateway has been told that the request is waiting.</summary>
+    /// <summary>Gets or sets a value indicating whether the gateway has been notified that the request is waiting.</summary>
     public bool HasReportedWait { get; set; }
 
     public long SizeInBytes => _bytes + (Response?.Value.Length ?? 0);
