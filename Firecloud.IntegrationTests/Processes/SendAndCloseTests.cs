@@ -129,6 +129,28 @@ public sealed class SendAndCloseTests
     }
 
     [Theory]
+    [InlineData(0)]
+    [InlineData(2)]
+    public async Task Write_that_was_given_up_during_a_pause_does_not_follow_a_read(int paused)
+    {
+        await using var cluster = await ProcessCluster.StartAsync(new ProcessClusterOptions { RespPorts = _ports });
+        await WarmUpAsync(paused);
+        await ServerProcess.PauseAsync([cluster.Node(paused)], pause: true);
+        await using (var client = await RespClient.ConnectAsync("127.0.0.1", _ports[paused]))
+        {
+            await client.SendAsync(RespClient.EncodeCommand(["SET", "key", "abandoned"]), default);
+            await Task.Delay(Delay); // The client waits for a response.
+        }
+        Assert.Equal(":0", await ExecuteAsync(node: 1, "EXISTS", "key"));
+        await SendAndCloseAsync(paused, "later");
+
+        await ServerProcess.PauseAsync([cluster.Node(paused)], pause: false);
+
+        await UntilStoredAsync("later");
+        Assert.Equal(":0", await ExecuteAsync(paused, "EXISTS", "key"));
+    }
+
+    [Theory]
     [InlineData(0, false)]
     [InlineData(1, false)]
     [InlineData(0, true)]

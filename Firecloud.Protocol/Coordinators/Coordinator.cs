@@ -415,8 +415,11 @@ internal sealed class Coordinator
         }
         _context.Node.NowMs = nowMs;
         _lastInputMs = nowMs;
-        if (Interruptions.Wake(nowMs, _limits.TickMs, (long)_limits.Gateway.QuorumGraceMs * Gateway.TimeoutMultiplier))
-            OnInterruptionEnded();
+        if (!Interruptions.Wake(nowMs, _limits.TickMs, (long)_limits.Gateway.QuorumGraceMs * Gateway.TimeoutMultiplier))
+            return;
+        if (_configuration.Votes.IsQuorum(_configuration.Votes.AllMembers.Without(_self)))
+            Gateway.BypassedUntilMs = nowMs;
+        OnInterruptionEnded();
     }
 
     /// <summary>

@@ -27,6 +27,13 @@ internal static class DepartedWrites
     public static bool IsOverdue(PendingRequest pending, long nowMs) =>
         GetDeparture(pending, nowMs) is { } departure && IsOverdue(departure, nowMs);
 
+    /// <summary>
+    /// Returns true if a client has given up a write that arrived before the given time. Reads leave no trace, so no owner can
+    /// tell whether that client has since found the write absent.
+    /// </summary>
+    public static bool WasGivenUp(PendingRequest pending, long arrivedBeforeMs, long nowMs) =>
+        pending.Flow.Client?.ArrivedUs / 1000 < arrivedBeforeMs && GetDeparture(pending, nowMs) is { HasGivenUp: true };
+
     /// <summary>Returns the arrival of a request that writes or settles a key, or null if it does neither.</summary>
     public static WriteArrival? CreateArrival(PendingRequest pending, long nowMs)
     {

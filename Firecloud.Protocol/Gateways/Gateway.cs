@@ -93,6 +93,11 @@ internal sealed class Gateway
     /// </summary>
     public bool SendsArrivals { get; set; } = true;
 
+    /// <summary>
+    /// Gets or sets the end of the latest process pause during which the other members could serve clients, in milliseconds.
+    /// </summary>
+    public long BypassedUntilMs { get; set; } = long.MinValue;
+
     /// <summary>Gets or sets the members of the home cell whose replies are delayed by a full link.</summary>
     public MemberSet CongestedMembers
     {
@@ -373,7 +378,9 @@ internal sealed class Gateway
     {
         if (pending is not { Flow.Client: { } client, IsFenced: false, Operation: { IsRead: false, IsFence: false } })
             return false;
-        return client.MayHaveLeft() || (!SendsArrivals && DepartedWrites.IsOverdue(pending, _nowMs));
+        return client.MayHaveLeft()
+            || DepartedWrites.WasGivenUp(pending, BypassedUntilMs, _nowMs)
+            || (!SendsArrivals && DepartedWrites.IsOverdue(pending, _nowMs));
     }
 
     private void OnOvertaken(PendingRequest pending, int from, LaterWrite other)

@@ -34,10 +34,10 @@ public class InterruptionTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void Write_that_is_submitted_after_a_pause_states_whether_its_client_has_left(bool hasClosed)
+    public void Delayed_write_states_whether_its_client_has_left(bool hasClosed)
     {
         var client = new Client(this) { HasClosed = hasClosed };
-        Pause(LongMs);
+        Run(LongMs);
         Submit(client);
         var expected = new WriteArrival(client.ArrivedUs, LongMs)
         {
@@ -45,6 +45,30 @@ public class InterruptionTests
             Scope = WriteScope.Replaces,
         };
         Assert.Equal(expected, Assert.Single(TakeRequests()).Arrival);
+    }
+
+    [Theory]
+    [InlineData(LongMs, true, true, true)]
+    [InlineData(LongMs, true, false, false)]
+    [InlineData(LongMs, false, true, false)]
+    [InlineData(ShortMs, true, true, false)]
+    public void Long_pause_stops_a_write_that_its_client_has_given_up(int pauseMs, bool hasClosed, bool hasWaited, bool isRefused)
+    {
+        var client = new Client(this) { HasClosed = hasClosed, HasWaited = hasWaited };
+        Pause(pauseMs);
+
+        var call = Submit(client);
+
+        Assert.Equal(isRefused ? 0 : 1, TakeRequests().Count);
+        Assert.Equal(isRefused, call.Task.IsCompleted && GatewayHarness.GetResult(call).Kind == ResultKind.Refused);
+    }
+
+    [Fact]
+    public void Pause_does_not_stop_a_write_that_arrives_after_it()
+    {
+        Pause(LongMs);
+        Submit(new Client(this) { HasClosed = true });
+        Assert.Single(TakeRequests());
     }
 
     [Theory]
@@ -64,7 +88,7 @@ public class InterruptionTests
     public void Write_of_a_departed_client_is_refused_only_if_the_other_write_arrived_later(int otherAgeMs, bool isRefused)
     {
         var client = new Client(this) { HasClosed = true };
-        Pause(LongMs);
+        Run(LongMs);
         var call = Submit(client);
 
         RejectAsOvertaken(Assert.Single(TakeRequests()), new LaterWrite(Token: 5, otherAgeMs));
@@ -127,9 +151,22 @@ public class InterruptionTests
     }
 
     [Fact]
-    public void Checked_attempt_replaces_a_queued_one_when_the_client_leaves_during_a_pause()
+    public void Fence_follows_a_sent_write_that_its_client_gives_up_during_a_pause()
     {
         var client = new Client(this);
+        Submit(client);
+        Assert.Single(TakeRequests());
+        client.HasClosed = true;
+
+        Pause(LongMs);
+
+        Assert.True(Assert.Single(TakeRequests()).Operation.IsFence);
+    }
+
+    [Fact]
+    public void Checked_attempt_replaces_a_queued_one_when_the_client_leaves_during_a_pause()
+    {
+        var client = new Client(this) { HasWaited = false };
         var call = Submit(client);
         client.HasClosed = true;
         Pause(LongMs);
@@ -156,7 +193,7 @@ public class InterruptionTests
     [InlineData(true)]
     public void Fenced_update_of_a_version_has_a_definite_result(bool wasApplied)
     {
-        var client = new Client(this);
+        var client = new Client(this) { HasWaited = false };
         var update = new Update { If = UpdateCondition.VersionEquals, Change = UpdateChange.Set };
         var call = Submit(client, Operation.FromUpdate(update, [1]));
         Assert.Single(TakeRequests());

@@ -57,6 +57,15 @@ internal static class SettlementMutants
         {
             UnitTest = "Write_that_changes_nothing_overtakes_the_write_of_a_departed_client",
         },
+        PatchedMutants.Create(
+            "GivenUpWriteOutlivesPause",
+            "A paused node executes a write that its client has given up, although other nodes have served reads meanwhile.",
+            LateWriteSwarms.DepartedClients,
+            new Patch("[|DepartedWrites.WasGivenUp(pending, BypassedUntilMs, _nowMs)|]", "false")
+        ) with
+        {
+            UnitTest = "Long_pause_stops_a_write_that_its_client_has_given_up",
+        },
     ];
 
     private static Mutant Create<T>(Swarm swarm)
