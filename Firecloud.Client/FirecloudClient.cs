@@ -8,6 +8,7 @@ using Firecloud.Client.Entries;
 using Firecloud.Client.Keys;
 using Firecloud.Client.Locks;
 using Firecloud.Client.Ranges;
+using Firecloud.Client.Streams;
 using Firecloud.Client.Transactions;
 using Firecloud.Client.Watches;
 using Firecloud.Common.Timing;
@@ -463,6 +464,20 @@ public sealed class FirecloudClient : IFirecloudClient
         LockOptions? options = null,
         CancellationToken cancellationToken = default
     ) => FirecloudLocks.AcquireAsync(Operations, name, options ?? new(), TimeSpan.Zero, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<LockHolder?> GetLockHolderAsync(StoreKey name, CancellationToken cancellationToken = default) =>
+        FirecloudLocks.GetHolderAsync(Operations, name, cancellationToken);
+
+    /// <inheritdoc/>
+    [Pure]
+    public FirecloudLog<StoreValue> GetLog(StoreKey key, LogOptions? options = null) =>
+        new(new DurableLog(Operations, key.CopyToKey(), options ?? new()), StreamCodec.Bytes);
+
+    /// <inheritdoc/>
+    [Pure]
+    public FirecloudQueue<StoreValue> GetQueue(StoreKey key, QueueOptions? options = null) =>
+        new(new WorkQueue(Operations, key.CopyToKey(), options ?? new()), StreamCodec.Bytes);
 
     /// <summary>Requests the status of one node, which includes that node's view of the other members.</summary>
     /// <param name="node">The address of the node, as host:port.</param>

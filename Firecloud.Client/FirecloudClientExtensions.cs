@@ -1,4 +1,5 @@
 using System.ComponentModel;
+using System.Diagnostics.Contracts;
 using System.Runtime.CompilerServices;
 using Firecloud.Client.Ranges;
 using Firecloud.Client.Transactions;
@@ -155,7 +156,49 @@ public static class FirecloudClientExtensions
         KeyRange range,
         CancellationToken cancellationToken = default
     ) =>
-        client is FirecloudClient own
-            ? FirecloudScans.CountAsync(own.Operations, range, cancellationToken)
-            : client.KeysAsync(range, null, cancellationToken).LongCountAsync(cancellationToken).AsTask();
+        client switch
+        {
+            FirecloudClient own => FirecloudScans.CountAsync(own.Operations, range, cancellationToken),
+            PrefixedClient view => view.Inner.CountAsync(view.Prefix.Add(range), cancellationToken),
+            _ => client.KeysAsync(range, null, cancellationToken).LongCountAsync(cancellationToken).AsTask(),
+        };
+
+    /// <summary>
+    /// Acquires a lease, which is a lock with a new, unique name. Attach keys to it with <see cref="Expiry.With"/>. The client
+    /// renews the lease until it is disposed.
+    /// </summary>
+    /// <param name="client">The client that holds the lease.</param>
+    /// <param name="duration">The time for which the lease outlasts its last renewal, from 1 second to 1 hour.</param>
+    /// <param name="namePrefix">The start of the lock's name, which must be within the key prefixes of a restricted user.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <inheritdoc cref="IFirecloudClient.LockAsync" path="/exception"/>
+    public static Task<IFirecloudLock> GrantLeaseAsync(
+        this IFirecloudClient client,
+        TimeSpan duration,
+        string namePrefix = "lease/",
+        CancellationToken cancellationToken = default
+    )
+    {
+        ArgumentNullException.ThrowIfNull(namePrefix);
+        var options = new LockOptions { Lease = duration, Watch = false };
+        return client.LockAsync($"{namePrefix}{Guid.NewGuid():N}", options, cancellationToken);
+    }
+
+    /// <summary>
+    /// Returns a view of the keys that start with a prefix. The view adds the prefix to every key, range and lock name, and
+    /// removes it from the results. Disposing the view has no effect.
+    /// </summary>
+    /// <param name="client">The client or view whose connection the new view shares.</param>
+    /// <param name="prefix">The prefix, which must not be empty.</param>
+    /// <exception cref="ArgumentException">The prefix is null or empty.</exception>
+    /// <example><code>var flags = store.WithPrefix("t/acme/flags/").As&lt;Flag&gt;();</code></example>
+    [Pure]
+    public static IFirecloudClient WithPrefix(this IFirecloudClient client, string prefix)
+    {
+        ArgumentNullException.ThrowIfNull(client);
+        ArgumentException.ThrowIfNullOrEmpty(prefix);
+        return client is PrefixedClient view
+            ? new PrefixedClient(view.Inner, new KeyPrefix(view.Prefix.Text + prefix))
+            : new PrefixedClient(client, new KeyPrefix(prefix));
+    }
 }

@@ -371,6 +371,14 @@ public static class FirecloudJson
         JsonSerializerOptions? options = null
     ) => transaction.PutJson(key, value, GetTypeInfo<T>(options), expiry);
 
+    /// <summary>Returns a view of a client whose values are JSON of one type.</summary>
+    public static TypedClient<T> As<T>(this IFirecloudClient client, JsonTypeInfo<T> type) => new(client, type);
+
+    /// <summary>Returns a view of a client whose values are JSON of one type. The default options are the web defaults.</summary>
+    [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
+    public static TypedClient<T> As<T>(this IFirecloudClient client, JsonSerializerOptions? options = null) =>
+        client.As(GetTypeInfo<T>(options));
+
     /// <summary>Deserializes the value of an entry, for example from a batch, a scan or a watch.</summary>
     public static T ReadJson<T>(this Entry entry, JsonTypeInfo<T> type) =>
         Deserialize(entry ?? throw new ArgumentNullException(nameof(entry)), type)!.Value;

@@ -516,4 +516,26 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <returns>The acquired lock, or null if another holder has it. Dispose the lock to release it.</returns>
     /// <inheritdoc cref="LockAsync" path="/param|/exception"/>
     Task<IFirecloudLock?> TryLockAsync(StoreKey name, LockOptions? options = null, CancellationToken cancellationToken = default);
+
+    /// <summary>Returns the holder of a lock, or null if the lock is free.</summary>
+    /// <param name="name">The name of the lock.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <inheritdoc cref="GetAsync" path="/exception"/>
+    Task<LockHolder?> GetLockHolderAsync(StoreKey name, CancellationToken cancellationToken = default);
+
+    /// <summary>Returns a durable log of bytes. The call sends no request, and the first append creates the log.</summary>
+    /// <param name="key">The key of the stream that stores the log.</param>
+    /// <param name="options">The retention that the appends of this instance apply, or null to keep all entries.</param>
+    /// <exception cref="ArgumentException">The key is empty or reserved.</exception>
+    /// <example><code>var events = store.GetLog("orders:events").As&lt;OrderChanged&gt;();</code></example>
+    [Pure]
+    FirecloudLog<StoreValue> GetLog(StoreKey key, LogOptions? options = null);
+
+    /// <summary>Returns a work queue of bytes. The call sends no request, and the first job creates the queue.</summary>
+    /// <param name="key">The key of the stream that stores the queue.</param>
+    /// <param name="options">The options of the workers, or null to use the defaults.</param>
+    /// <exception cref="ArgumentException">The key is empty or reserved.</exception>
+    /// <example><code>var mails = store.GetQueue("mail").As&lt;Mail&gt;();</code></example>
+    [Pure]
+    FirecloudQueue<StoreValue> GetQueue(StoreKey key, QueueOptions? options = null);
 }

@@ -100,6 +100,8 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <inheritdoc/>
     public LargeValueSizes LargeValues { private get; set; } = new();
 
+    public Action<Key, byte[]>? OnAttachmentStored { private get; set; }
+
     /// <inheritdoc/>
     public bool IsDirty => false;
 
@@ -232,6 +234,8 @@ internal sealed class MemoryRecordStore : IOpenStore
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
         _largestValueBytes = Math.Max(_largestValueBytes, metadata.ValueBytes);
         LargeValues.Trees.Set(key, after.Record.ValueKind);
+        if (after.Record.Value is { } value && AttachmentKeys.Contains(key.Span))
+            OnAttachmentStored?.Invoke(key, value);
         Totals = metadata.UpdateTotals(Totals, key, before);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
         _indexBytes += (after.Record.Exists ? GetIndexBytes(key, metadata) : 0) - (slot < 0 ? 0 : GetIndexBytes(key, before));

@@ -150,6 +150,8 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <inheritdoc/>
     public LargeValueSizes LargeValues { private get; set; } = new();
 
+    public Action<Key, byte[]>? OnAttachmentStored { private get; set; }
+
     /// <inheritdoc/>
     public bool IsDirty => !EnsureUsable(_pending).IsEmpty;
 
@@ -494,6 +496,8 @@ internal sealed class RocksRecordStore : IOpenStore
         _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
         LargeValues.Trees.Set(key, after.Record.ValueKind);
+        if (after.Record.Value is { } value && AttachmentKeys.Contains(key.Span))
+            OnAttachmentStored?.Invoke(key, value);
         ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var hasPendingEntry);
         var wasTombstone = before.IsTombstone || (hasPendingEntry && entry.WasTombstone);
         entry = hasPendingEntry

@@ -17,7 +17,7 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
   bulk [COMMIT]     compare recovery, repair, shard moves, backup, restore and expiration with that commit and etcd
   abuse             measure a second user's latency under each known attack
 
-Other suites: transactions, ranges, collections, streams, cells, commits, watch, locks.
+Other suites: transactions, ranges, collections, streams, cells, commits, watch, locks, logs.
 'scripts/bench.sh SUITE --help' describes a suite and lists its rows and options. Run benchmarks on an otherwise idle machine.
 TEXT
 }

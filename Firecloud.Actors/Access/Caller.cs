@@ -170,7 +170,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         + "secret of a user that has backup rights in firecloud.security.users on every node.";
 
     private static byte[] GetKeyOrLockName(byte[] key) =>
-        LockNames.IsLockKey(key) ? KeyNames.Get(key).ToArray() : DatabaseKeys.ToName(key);
+        LockNames.BelongsToLock(key) ? KeyNames.Get(key).ToArray() : DatabaseKeys.ToName(key);
 
     private string DescribeKeyDenial(byte[]? key) =>
         $"Permission denied: {AuditWriter.FormatArgument(key ?? [])} is outside the key prefixes of user {Principal.Name}. "

@@ -12,6 +12,7 @@
 //   ClusterIdentitySynced          ReplicaActor      the same to membership
 //   DiskSpaceChanged               ReplicaActor      the same to membership
 //   StoreSpaceChanged              ReplicaActor      the same to page collector and evictor
+//   AttachmentStored               ReplicaActor      the same to attachment cleaner
 //   EvictorSpaceChanged            CoordinatorActor  the same to evictor
 //   OtherCellsChanged              CoordinatorActor  the same to replica, membership, master and ranges
 //   ShardsOwned                    CoordinatorActor  the same to events
@@ -58,6 +59,7 @@ internal sealed class NodeActor : UntypedActor
     private IActorRef _watch = ActorRefs.Nobody;
     private IActorRef _slotCleaner = ActorRefs.Nobody;
     private IActorRef _pageCollector = ActorRefs.Nobody;
+    private IActorRef _attachmentCleaner = ActorRefs.Nobody;
     private IActorRef _events = ActorRefs.Nobody;
     private IActorRef _evictor = ActorRefs.Nobody;
     private OtherCellsChanged? _otherCells;
@@ -142,6 +144,10 @@ internal sealed class NodeActor : UntypedActor
             Props.Create(() => new PageCollectorActor(_node, replica, coordinator)),
             ActorNames.PageCollector
         );
+        _attachmentCleaner = Context.ActorOf(
+            Props.Create(() => new AttachmentCleanerActor(_node, replica, coordinator)),
+            ActorNames.AttachmentCleaner
+        );
         if (!_node.Settings.Storage.Caches.IsEmpty)
             _evictor = Context.ActorOf(Props.Create(() => new EvictorActor(_node, replica, coordinator)), ActorNames.Evictor);
         _watch = Context.ActorOf(
@@ -213,10 +219,14 @@ internal sealed class NodeActor : UntypedActor
                 _master.Forward(message);
                 _watch.Forward(message);
                 _slotCleaner.Forward(message);
+                _attachmentCleaner.Forward(message);
                 _pageCollector.Forward(message);
                 _node.Peers[_node.Self].Ranges.Forward(message);
                 _node.Peers[_node.Self].PubSub.Forward(message);
                 _events.Forward(message);
+                break;
+            case AttachmentStored:
+                _attachmentCleaner.Forward(message);
                 break;
             case ShardsOwned or NodeEventsActor.Subscribe:
                 _events.Forward(message);

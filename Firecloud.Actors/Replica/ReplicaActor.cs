@@ -26,7 +26,7 @@
 //   AgreementRequest                the local coordinator              AgreementResponse
 //   Ingest                          MasterActor of another cell        IngestAck
 //   SnapshotRequest                 a backup                           SnapshotResponse
-//   StoreQuery                      PageCollectorActor, EvictorActor   StoreQueryCompleted
+//   StoreQuery                      the actors in Services             StoreQueryCompleted
 //   MembershipViewChanged           MembershipActor                    PromisedBallots to the coordinator, once it can vote
 //   OtherCellsChanged               NodeActor                          nothing, but a superseded cell stops voting
 //   StaleStoreDetected              MembershipActor                    StoreOpened to NodeActor, after a restart
@@ -94,6 +94,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         _node = node;
         _store = openStore();
         _store.LargeValues = node.Shared.LargeValues;
+        var parent = Context.Parent;
+        _store.OnAttachmentStored = (key, value) => parent.Tell(new AttachmentStored(key, value), ActorRefs.NoSender);
         var frame = node.Settings.FrameSize;
         var limits = new ReplicaLimits(
             frame,

@@ -67,3 +67,6 @@ internal sealed record DiskSpaceChanged(bool IsFull, ReserveBudget Budget);
 /// A human-readable description of the progress, or null if recovery is complete and the replica can vote.
 /// </param>
 internal sealed record RecoveryProgress(string? Progress);
+
+/// <summary>Reports that the local replica has stored a value for one of the <see cref="AttachmentKeys"/>.</summary>
+internal sealed record AttachmentStored(Key Key, byte[] Value);

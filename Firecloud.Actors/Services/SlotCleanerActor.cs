@@ -10,7 +10,6 @@ using Firecloud.Actors.Runtime;
 using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
-using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
@@ -36,7 +35,7 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
     private const int PageSize = 1024;
     private const int PageTimeoutMs = 5000;
 
-    private readonly Flow _flow = new("(slot cleaner)", isUser: false);
+    private readonly PhaseRunner _runner = new(coordinator, new Flow("(slot cleaner)", isUser: false));
 
     // The highest commit slot version seen in each shard by any cleanup pass. Versions only increase, so a slot at or below this
     // version has not changed since that pass. Idle slots are thus detected without keeping state for each slot.
@@ -45,21 +44,19 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
     private bool _isRunning;
     private long _earliestRequestMs = long.MinValue;
     private TimeSpan _fallbackDelay = SlotCleaner.Interval;
-    private volatile bool _isStopped;
 
     public ITimerScheduler Timers { get; set; } = null!;
 
     protected override void PreStart() => ScheduleNextPass();
 
-    protected override void PostStop() => _isStopped = true;
+    protected override void PostStop() => _runner.Stop();
 
     protected override void OnReceive(object message)
     {
         switch (message)
         {
             case MembershipViewChanged view:
-                var responsive = view.Usable - view.Avoided;
-                _isResponsible = responsive.Contains(node.Self) && !Enumerable.Range(0, node.Self).Any(responsive.Contains);
+                _isResponsible = view.IsFirstResponsive(node.Self);
                 break;
             case Frame frame when node.Codec.TryDecode(frame, out var request) && request is CleanupRequest:
                 _fallbackDelay = 2 * SlotCleaner.Interval;
@@ -129,10 +126,10 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
     // The enumeration ends early if a range read is refused.
     private async IAsyncEnumerable<RangeEntry> ListIdleAsync(RecordVersion[] idleUpTo)
     {
-        for (var remaining = TransactionKeys.Slots; remaining is not null && !_isStopped; )
+        for (var remaining = TransactionKeys.Slots; remaining is not null && !_runner.IsStopped; )
         {
             var request = new RangeRequest(remaining, PageSize, PageTimeoutMs) { ReadsReservedKeys = true };
-            var read = new LocalRangeRequest(request, RangeScope.Reserved, _flow) { IsCellOnly = true };
+            var read = new LocalRangeRequest(request, RangeScope.Reserved, _runner.Flow) { IsCellOnly = true };
             ranges.Tell(read, ActorRefs.NoSender);
             var page = await read.Completion.Task.ConfigureAwait(false);
             foreach (var slot in page.Entries.Where(entry => TransactionKeys.IsSlot(entry.Key.Span)))
@@ -148,25 +145,9 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
 
     private async ValueTask<bool> TryDeleteAsync(RangeEntry slot)
     {
-        var isGone = false;
-        foreach (var phase in SlotCleaner.Delete(slot.Key, slot.Version, Rules.Protocol))
-        {
-            if (_isStopped)
-                return false;
-            PendingCall[] calls =
-            [
-                .. phase.Requests.Select(r => new PendingCall(r.Key, r.Operation, phase.TimeoutMs)
-                {
-                    IsInternal = true,
-                    Flow = _flow,
-                }),
-            ];
-            coordinator.Tell(calls, ActorRefs.NoSender);
-            phase.Results = await Task.WhenAll(calls.Select(call => call.Task)).ConfigureAwait(false);
-            // If the last phase succeeded and targeted the commit slot's own key, the slot was deleted or is no longer idle.
-            isGone = phase.IsDone && phase.Requests is [var only] && only.Key == slot.Key;
-        }
-        return isGone;
+        var last = await _runner.RunAsync(SlotCleaner.Delete(slot.Key, slot.Version, Rules.Protocol)).ConfigureAwait(false);
+        // If the last phase succeeded and targeted the commit slot's own key, the slot was deleted or is no longer idle.
+        return last is { IsDone: true, Requests: [var only] } && only.Key == slot.Key;
     }
 
     private sealed class PassEnded

@@ -115,13 +115,31 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         Operation operation,
         Func<OperationResult, T> convert,
         TimeSpan timeout,
-        TreeWrites trees,
+        GroupCommits groups,
         CancellationToken cancellationToken
     )
     {
         var timeoutMs = (int)timeout.TotalMilliseconds;
-        var call = new HashWriteCall<T>(new Key(key.Bytes), operation, timeoutMs, convert, this, trees, cancellationToken);
+        var call = new HashWriteCall<T>(new Key(key.Bytes), operation, timeoutMs, convert, this, groups, cancellationToken);
         return SubmitAsync(Register(key, call), cancellationToken);
+    }
+
+    /// <summary>Submits writes that commit in a group. The task never faults, because the result describes any failure.</summary>
+    /// <param name="write">The writes.</param>
+    /// <param name="timeout">The timeout of the call.</param>
+    /// <param name="isReported">False if the writes belong to a call that has its own telemetry.</param>
+    /// <param name="groups">The executor of the groups.</param>
+    /// <param name="cancellationToken">The caller's token.</param>
+    public Task<OperationResult> RunInGroupAsync(
+        GroupWrite write,
+        TimeSpan timeout,
+        bool isReported,
+        GroupCommits groups,
+        CancellationToken cancellationToken
+    )
+    {
+        var call = new GroupCall(write, (int)timeout.TotalMilliseconds, isReported, this, groups, cancellationToken);
+        return SubmitAsync(Register(write.Key.Bytes, call), cancellationToken, isReported);
     }
 
     /// <summary>Stops tracking a call that has completed.</summary>
@@ -135,9 +153,9 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     }
 
     // The method is not async, so that no state machine is allocated for a call without a cancellation token.
-    private Task<T> SubmitAsync<T>(TaskCall<T> call, CancellationToken cancellationToken)
+    private Task<T> SubmitAsync<T>(TaskCall<T> call, CancellationToken cancellationToken, bool isReported = true)
     {
-        var isInstrumented = ClientTelemetry.IsEnabled;
+        var isInstrumented = isReported && ClientTelemetry.IsEnabled;
         var activity = isInstrumented ? ClientTelemetry.StartActivity(call) : null;
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
             call.Complete(refusal);

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Client.Calls;
 
 /// <summary>
-/// A call that changes a hash. If the hash is large enough to be stored as a tree, <see cref="TreeWrites"/> completes the call.
+/// A call that changes a hash. If the hash is large enough to be stored as a tree, <see cref="GroupCommits"/> completes the call.
 /// </summary>
 internal sealed class HashWriteCall<T>(
     Key key,
@@ -12,32 +12,33 @@ internal sealed class HashWriteCall<T>(
     int timeoutMs,
     Func<OperationResult, T> convert,
     CallDispatcher dispatcher,
-    TreeWrites trees,
+    GroupCommits groups,
     CancellationToken cancellationToken
 ) : TaskCall<T>(key, operation, timeoutMs, convert, cancellationToken, dispatcher)
 {
-    private readonly long _startMs = trees.NowMs;
+    private readonly long _startMs = groups.NowMs;
     private readonly CancellationToken _cancellationToken = cancellationToken;
     private bool _isAtOwner;
 
     public override void Submit(IStore store)
     {
-        _isAtOwner = !trees.IsLikelyTree(Key);
+        _isAtOwner = !groups.IsLikelyTree(Key);
         if (_isAtOwner)
             store.Submit(this);
         else
-            _ = trees.RunAsync(this, _startMs, isFirstAttempt: true, _cancellationToken);
+            _ = groups.RunAsync(this, GroupWrite.For(Key, Operation), _startMs, isReported: true, _cancellationToken);
     }
 
     public override void Complete(in OperationResult result)
     {
-        if (!_isAtOwner || !trees.IsNeededAfter(this, result))
+        if (!_isAtOwner || !groups.IsNeededAfter(this, result))
         {
             base.Complete(result);
             return;
         }
         _isAtOwner = false;
         MarkNotApplied();
-        _ = trees.RunAsync(this, _startMs, isFirstAttempt: false, _cancellationToken);
+        groups.OnTreeFound(Key);
+        _ = groups.RunAsync(this, GroupWrite.For(Key, Operation), _startMs, isReported: false, _cancellationToken);
     }
 }

@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Client.Calls;
 
@@ -64,8 +65,8 @@ internal static class ResultConverter
         {
             { Kind: ResultKind.Done, Outcome: Outcome.NotANumber } => new FirecloudRefusedException(
                 RefusalReason.WrongType,
-                "The stored value has the wrong type, or the sum would overflow. An increment requires a 64-bit integer, and a "
-                    + "hash operation requires a hash. Nothing was written."
+                "The stored value has the wrong type, or the sum would overflow. An increment requires a 64-bit integer, a "
+                    + "hash operation requires a hash, and a log or a queue requires a stream. Nothing was written."
             ),
             { Kind: ResultKind.Done, Outcome: Outcome.TooLarge } => new FirecloudRefusedException(
                 RefusalReason.InvalidRequest,
@@ -73,6 +74,7 @@ internal static class ResultConverter
                     + "or raise the limit on every node."
             ),
             { Kind: ResultKind.Done } => null,
+            _ when result == Attachment.LockLost => new FirecloudRefusedException(RefusalReason.LockLost, result.Message!),
             { Kind: ResultKind.Refused } => new FirecloudRefusedException(ToReason(result.Reason), result.Message ?? "")
             {
                 VotesReachable = result.VotesReachable,

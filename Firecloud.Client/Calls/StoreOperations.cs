@@ -1,5 +1,6 @@
 using Akka.Actor;
 using Firecloud.Client.Connections;
+using Firecloud.Client.Entries;
 using Firecloud.Common.Timing;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -15,7 +16,7 @@ namespace Firecloud.Client.Calls;
 internal sealed class StoreOperations
 {
     private readonly CallDispatcher _calls;
-    private readonly TreeWrites _trees;
+    private readonly GroupCommits _groups;
 
     public StoreOperations(IClusterConnection connection, FirecloudClientOptions options)
     {
@@ -30,7 +31,7 @@ internal sealed class StoreOperations
         Watches = new SharedWatches(Nodes);
         Ranges = new RangeCalls(connection, options, Log);
         Transactions = new TransactionRunner(_calls, Ranges, connection, () => Time);
-        _trees = new TreeWrites(Transactions, connection, Timeout);
+        _groups = new GroupCommits(Transactions, connection, Timeout);
     }
 
     private StoreOperations(StoreOperations owner, TimeSpan timeout, Flow? flow)
@@ -42,7 +43,7 @@ internal sealed class StoreOperations
         Watches = owner.Watches;
         Ranges = owner.Ranges;
         Transactions = owner.Transactions;
-        _trees = owner._trees;
+        _groups = owner._groups;
         Time = owner.Time;
         Timeout = timeout;
         Flow = flow;
@@ -124,12 +125,27 @@ internal sealed class StoreOperations
     )
     {
         ThrowIfClosed();
-        return _calls.CallAsync(key, operation, convert, Timeout, Flow, cancellationToken);
+        return operation is AttachedOperation
+            ? CallInGroupAsync(GroupWrite.For(new Key(key.Bytes), operation), convert, cancellationToken)
+            : _calls.CallAsync(key, operation, convert, Timeout, Flow, cancellationToken);
     }
+
+    /// <summary>Commits writes in a group, and converts their result. The task faults if they fail.</summary>
+    /// <exception cref="ObjectDisposedException">The instance is closed.</exception>
+    public async Task<T> CallInGroupAsync<T>(GroupWrite write, Func<OperationResult, T> convert, CancellationToken token)
+    {
+        ThrowIfClosed();
+        var result = await RunInGroupAsync(write, Timeout, isReported: true, token).ConfigureAwait(false);
+        return ResultConverter.GetException(result, token) is { } failure ? throw failure : convert(result);
+    }
+
+    /// <inheritdoc cref="CallDispatcher.RunInGroupAsync" path="/summary"/>
+    public Task<OperationResult> RunInGroupAsync(GroupWrite write, TimeSpan timeout, bool isReported, CancellationToken token) =>
+        _calls.RunInGroupAsync(write, timeout, isReported, _groups, token);
 
     /// <inheritdoc cref="CallDispatcher.WriteHashAsync"/>
     public Task<T> WriteHashAsync<T>(StoreKey key, Operation change, Func<OperationResult, T> convert, CancellationToken token) =>
-        _calls.WriteHashAsync(key, change, convert, Timeout, _trees, token);
+        _calls.WriteHashAsync(key, change, convert, Timeout, _groups, token);
 
     /// <inheritdoc cref="CallDispatcher.RunAsync"/>
     public Task<OperationResult> RunAsync(
@@ -149,7 +165,10 @@ internal sealed class StoreOperations
         TimeSpan timeout,
         bool isInternal,
         CancellationToken cancellationToken
-    ) => _calls.RunBatchAsync(operations, timeout, Flow, isInternal, cancellationToken);
+    ) =>
+        operations is [(_, AttachedOperation), ..]
+            ? AttachAllAsync(operations, timeout, cancellationToken)
+            : _calls.RunBatchAsync(operations, timeout, Flow, isInternal, cancellationToken);
 
     /// <summary>Closes this instance, all of its views and the connection.</summary>
     public async ValueTask CloseAsync()
@@ -165,6 +184,17 @@ internal sealed class StoreOperations
             if (Connection is not LocalConnection)
                 _calls.AbortAll();
         }
+    }
+
+    // The operations of a batch all have the same expiration.
+    private Task<OperationResult[]> AttachAllAsync(
+        IReadOnlyList<(StoreKey Key, Operation Operation)> operations,
+        TimeSpan timeout,
+        CancellationToken token
+    )
+    {
+        var writes = operations.Select(write => GroupWrite.For(new Key(write.Key.Bytes), write.Operation));
+        return Task.WhenAll(writes.Select(write => RunInGroupAsync(write, timeout, isReported: true, token)));
     }
 
     private async Task OnSystemTerminatedAsync()

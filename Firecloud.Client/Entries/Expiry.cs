@@ -1,4 +1,6 @@
+using Firecloud.Client.Entries;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Client;
 
@@ -14,11 +16,13 @@ public readonly record struct Expiry
 
     private readonly Kind _kind;
     private readonly long _ms; // A duration, or the time since the Unix epoch for an absolute expiration.
+    private readonly Attachment? _attachment;
 
-    private Expiry(Kind kind, long ms = 0)
+    private Expiry(Kind kind, long ms = 0, Attachment? attachment = null)
     {
         _kind = kind;
         _ms = ms;
+        _attachment = attachment;
     }
 
     private enum Kind
@@ -29,6 +33,7 @@ public readonly record struct Expiry
         At,
         After,
         Sliding,
+        WithLock,
     }
 
     /// <summary>Gets an option that specifies that the value never expires.</summary>
@@ -90,6 +95,27 @@ public readonly record struct Expiry
         return time == DateTimeOffset.MaxValue ? Never : new Expiry(Kind.At, Math.Max(1, time.ToUnixTimeMilliseconds()));
     }
 
+    /// <summary>
+    /// Attaches the value to a lock or a lease, so that the key is deleted when the lock is released, lost or broken. Renewals of
+    /// the lock do not change the key.
+    /// </summary>
+    /// <remarks>
+    /// The write is refused with <see cref="RefusalReason.LockLost"/> if the lock has already ended. A later write that keeps the
+    /// expiration keeps the key attached, and any other write detaches it. Backups and exports omit attached keys.
+    /// </remarks>
+    /// <param name="held">A lock that a Firecloud client has returned.</param>
+    /// <exception cref="ArgumentException">The lock is null or another implementation of the interface.</exception>
+    public static Expiry With(IFirecloudLock held)
+    {
+        ArgumentNullException.ThrowIfNull(held);
+        return held is IAttachmentTarget target
+            ? new Expiry(Kind.WithLock, attachment: target.UseAttachment())
+            : throw new ArgumentException(
+                "Keys can be attached only to a lock that a Firecloud client has returned.",
+                nameof(held)
+            );
+    }
+
     /// <summary>Returns a description of the expiration, such as "After 00:05:00".</summary>
     public override string ToString() =>
         _ms == 0 ? $"{_kind}"
@@ -97,15 +123,15 @@ public readonly record struct Expiry
         : $"{_kind} {TimeSpan.FromMilliseconds((double)_ms)}";
 
     internal Operation ApplyTo(Operation operation) =>
-        _ms == 0
-            ? operation
-            : operation with
-            {
-                ExpiresAt = _ms,
-                ExpiresFromNow = _kind != Kind.At,
-                IsLease = _kind == Kind.Sliding,
-                FreesSpace = IsInvalidation,
-            };
+        _attachment is not null ? new AttachedOperation(operation, _attachment)
+        : _ms == 0 ? operation
+        : operation with
+        {
+            ExpiresAt = _ms,
+            ExpiresFromNow = _kind != Kind.At,
+            IsLease = _kind == Kind.Sliding,
+            FreesSpace = IsInvalidation,
+        };
 
     private static Expiry FromDuration(Kind kind, TimeSpan duration) =>
         duration == Timeout.InfiniteTimeSpan || duration == TimeSpan.MaxValue ? Never

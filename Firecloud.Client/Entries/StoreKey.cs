@@ -26,7 +26,7 @@ public readonly record struct StoreKey(byte[] Bytes)
     internal string? ValidationError =>
         Bytes is not { Length: > 0 } ? SizeLimits.EmptyKeyError
         : DatabaseKeys.Contains(LockNames.TrimPrefix(Bytes)) && !IsInternal ? DatabaseKeys.Error
-        : !LockNames.IsLockKey(Bytes) && !PageKeys.Contains(Bytes) ? null
+        : !LockNames.BelongsToLock(Bytes) && !PageKeys.Contains(Bytes) ? null
         : !IsInternal ? ReservedKeys.Error
         : LockNames.TrimPrefix(Bytes).IsEmpty ? LockNames.EmptyNameError
         : null;

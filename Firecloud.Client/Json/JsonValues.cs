@@ -27,6 +27,14 @@ internal static class JsonValues
             )
         : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, type)!, entry.Version) { ExpiresAt = entry.ExpiresAt };
 
+    public static KeyValuePair<StoreKey, JsonEntry<T>> Deserialize<T>(KeyValuePair<StoreKey, Entry> row, JsonTypeInfo<T> type) =>
+        new(row.Key, Deserialize(row.Value, type)!);
+
+    public static IReadOnlyList<KeyValuePair<StoreKey, JsonEntry<T>>> Deserialize<T>(
+        IReadOnlyList<KeyValuePair<StoreKey, Entry>> rows,
+        JsonTypeInfo<T> type
+    ) => [.. rows.Select(row => Deserialize(row, type))];
+
     /// <summary>
     /// Deserializes a value for a read-modify-write update. Throws if the stored JSON has a property that the type does not
     /// declare, because the update would drop that property.

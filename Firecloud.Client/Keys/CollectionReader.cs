@@ -63,6 +63,17 @@ internal sealed class CollectionReader(
     public Task<CollectionMember?> FindAsync(ValueKind type, byte[] name) =>
         ReadAsync(1, (collection, _) => collection.Type == type ? collection.Find(name) : null);
 
+    /// <summary>Applies a function to the stream, which is null if the key does not exist.</summary>
+    /// <param name="count">The number of entries for the function to read, which is lowered if they are too large.</param>
+    /// <param name="read">The function, which can run several times.</param>
+    public Task<T> ReadStreamAsync<T>(long count, Func<StreamTree?, long, T> read) =>
+        ReadAsync(count, (collection, fitting) => State.Value is null ? read(null, fitting)
+            : State.ValueKind == ValueKind.Stream ? read(new StreamTree((TreeCollection)collection), fitting)
+            : throw new FirecloudRefusedException(
+                RefusalReason.WrongType,
+                $"The key {Escaping.Word(key.Bytes)} is not a stream, so it cannot be used as a log or a queue."
+            ));
+
     /// <summary>
     /// Reads up to roughly the given number of elements, starting at a cursor. A small collection that is stored as a single
     /// value is returned whole.

@@ -9,15 +9,17 @@
 // resumes. A resource that requires strict mutual exclusion must therefore check the fencing token, which is higher for each
 // later holder.
 using Firecloud.Client.Calls;
+using Firecloud.Client.Entries;
 using Firecloud.Common.Dispatching;
 using Firecloud.Common.Timing;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Watch;
 
 namespace Firecloud.Client.Locks;
 
 /// <summary>Renews an acquired lock in the background and detects its loss.</summary>
-internal sealed class FirecloudLock : IFirecloudLock
+internal sealed class FirecloudLock : IFirecloudLock, IAttachmentTarget
 {
     // The delay before the lock's key is watched. Most locks are released within this time and never need a watch.
     private static readonly TimeSpan WatchDelay = TimeSpan.FromMilliseconds(250);
@@ -30,6 +32,7 @@ internal sealed class FirecloudLock : IFirecloudLock
     private readonly ITimer _expiryTimer;
     private readonly ITimer _renewalTimer;
     private long _heldUntil; // The monotonic clock timestamp until which the lock is considered held.
+    private Attachment? _attachment;
 
     /// <param name="store">The store that renews and releases the lock.</param>
     /// <param name="key">The key and holder name of the acquired lock.</param>
@@ -61,7 +64,9 @@ internal sealed class FirecloudLock : IFirecloudLock
 
     public string FencingToken { get; }
 
-    /// <summary>Releases the lock. If no node is reachable, the lock expires when its lease ends.</summary>
+    public Attachment UseAttachment() => LazyInitializer.EnsureInitialized(ref _attachment, _key.CreateAttachment);
+
+    /// <summary>Releases the lock and removes its keys. If no node is reachable, both end with the lease.</summary>
     public async ValueTask DisposeAsync()
     {
         if (_released.IsCancellationRequested)
@@ -70,8 +75,10 @@ internal sealed class FirecloudLock : IFirecloudLock
         _ = _released.CancelAsync(); // The token changes immediately, and only its callbacks need the thread pool.
         _renewalTimer.Dispose();
         _expiryTimer.Dispose();
-        if (wasHeld)
-            await _key.ReleaseAsync(_store).ConfigureAwait(false);
+        if (wasHeld && await _key.ReleaseAsync(_store).ConfigureAwait(false) is { Kind: not ResultKind.Done })
+            return;
+        if (Volatile.Read(ref _attachment) is not null)
+            await AttachedKeys.RemoveIfEndedAsync(_store, _key.Name, CancellationToken.None).ConfigureAwait(false);
     }
 
     /// <summary>Stops the renewals and reports the lock as lost. The key stays until its lease ends.</summary>

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Text;
 using Firecloud.Client.Calls;
 using Firecloud.Common.Logs;
 using Firecloud.Protocol.Model;
@@ -77,6 +78,17 @@ internal static class FirecloudLocks
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             delayMs = Math.Min(2 * delayMs, MaxRetryDelayMs);
         }
+    }
+
+    public static Task<LockHolder?> GetHolderAsync(StoreOperations store, StoreKey name, CancellationToken cancellationToken)
+    {
+        store.ThrowIfClosed();
+        if (name.Bytes is not { Length: > 0 })
+            throw new ArgumentException(LockNames.EmptyNameError, nameof(name));
+        return store.CallAsync(StoreKey.ForLock(name), Operation.Get, ToHolder, cancellationToken);
+
+        static LockHolder? ToHolder(OperationResult read) =>
+            read.Value is null ? null : new LockHolder(Encoding.UTF8.GetString(read.Value), read.Version.ToToken());
     }
 
     private static string? GetMessage(FirecloudResult<FirecloudLock?> failure) =>

@@ -3,6 +3,7 @@ using System.Text;
 using Firecloud.Client.Calls;
 using Firecloud.Client.Watches;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Client.Locks;
 
@@ -20,6 +21,10 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
     private bool _mayBeQueued;
 
     public TimeSpan Lease { get; } = lease;
+
+    public byte[] Name => LockNames.TrimPrefix(_key.Bytes).ToArray();
+
+    public Attachment CreateAttachment() => new(Name, holder);
 
     public TimeSpan RenewalInterval { get; init; } = lease / 3;
 
@@ -70,7 +75,10 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
             result = await store.RunAsync(_key, Renewal, timeout ?? AttemptTimeout, cancellationToken).ConfigureAwait(false);
         }
         if (IsUsable())
-            return new Done<FirecloudLock?>(new FirecloudLock(store, this, result.Version, sentAt, store.Time));
+        {
+            var acquired = new FirecloudLock(store, this, result.Version, sentAt, store.Time);
+            return await RemoveEarlierKeysAsync(store.WithTimeout(timeout ?? store.Timeout), acquired).ConfigureAwait(false);
+        }
         if (IsGranted())
         {
             return new Unknown<FirecloudLock?>(
@@ -160,6 +168,15 @@ internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
                 return;
             await Task.Delay(RetryDelay, store.Time).ConfigureAwait(false);
         }
+    }
+
+    // The lock is renewed meanwhile. After a failure, the next attempt finds it still held by this holder.
+    private async Task<FirecloudResult<FirecloudLock?>> RemoveEarlierKeysAsync(StoreOperations store, FirecloudLock acquired)
+    {
+        if (await AttachedKeys.RemoveIfEndedAsync(store, Name, CancellationToken.None).ConfigureAwait(false) is not { } failure)
+            return new Done<FirecloudLock?>(acquired);
+        acquired.Abandon();
+        return Unconfirmed($"the keys of the previous holder may not have been removed ({failure.Reason})");
     }
 
     private static Unknown<FirecloudLock?> Unconfirmed(string reason) =>

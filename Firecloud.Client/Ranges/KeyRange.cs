@@ -9,7 +9,7 @@ namespace Firecloud.Client;
 /// <example><code>var newestFirst = KeyRange.Prefix("event:") with { IsReverse = true };</code></example>
 public sealed record KeyRange
 {
-    private KeyRange(KeyInterval bounds)
+    internal KeyRange(KeyInterval bounds)
     {
         Bounds = bounds;
         Remaining = bounds;

@@ -79,4 +79,7 @@ public enum RefusalReason
 
     /// <summary>The authenticated user lacks the rights for the operation or for the key. A retry will also fail.</summary>
     PermissionDenied = 7,
+
+    /// <summary>The write would attach a key to a lock or a lease that is no longer held.</summary>
+    LockLost = 8,
 }

@@ -7,7 +7,12 @@
 //
 // A range is treated like a key that is only read. The transaction reads it again while it holds its locks, and compares the
 // result.
+//
+// Many functions may append to one stream or attach keys to one lock. The first run of such a function therefore commits in a
+// group, with the versions that it has read as conditions, and only a conflict leads to a transaction of its own.
 using Firecloud.Client.Calls;
+using Firecloud.Client.Entries;
+using Firecloud.Client.Streams;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -26,9 +31,10 @@ internal sealed class FunctionTransaction(
 {
     private static readonly OperationResult NeedsOtherKeys = new(ResultKind.Done) { Outcome = Outcome.Conflict };
 
-    private readonly Dictionary<Key, KeyUse> _keys = [];
+    private readonly Dictionary<Key, KeyAccess> _keys = [];
     private readonly TaskCompletionSource _usedOtherKey = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Dictionary<RangeRequest, Task<RangeResponse>> _ranges = [];
+    private readonly WriteSet _writes = new();
     private int _runningRangeCalls;
     private bool _hasEnded;
 
@@ -44,6 +50,9 @@ internal sealed class FunctionTransaction(
         using var call = new TransactionCall(store, cancellationToken);
         var run = new FunctionTransaction(call, known: null, knownRanges: null);
         var task = run.InvokeAsync(function);
+        await ((Task)task).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (task.IsCompletedSuccessfully && await run.TryCommitInGroupAsync().ConfigureAwait(false))
+            return await task.ConfigureAwait(false);
         while (true)
         {
             await ((Task)task).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -51,7 +60,7 @@ internal sealed class FunctionTransaction(
             // reads, so it is rethrown only after the reads have been validated.
             if (task.IsCanceled || task.Exception?.InnerException is FirecloudException)
                 return await task.ConfigureAwait(false);
-            TransactionKey[] keys = [.. run._keys.Select(use => new TransactionKey(use.Key, use.Value.Writes.Count > 0))];
+            TransactionKey[] keys = [.. run._keys.Select(use => new TransactionKey(use.Key, use.Value.MayWrite))];
             if (keys.Length + run._ranges.Count <= 1 && !Array.Exists(keys, key => key.MayWrite))
                 return await task.ConfigureAwait(false);
             var result = await call.RunAsync(keys, EvaluateAsync, ranges: [.. run._ranges.Keys]).ConfigureAwait(false);
@@ -76,7 +85,12 @@ internal sealed class FunctionTransaction(
                     transaction.Abort(NeedsOtherKeys);
             }
             else if (task.IsCompletedSuccessfully)
-                run.Apply(transaction, store.Transactions.Limits.MaxValueBytes);
+            {
+                var fetches = run._writes.Apply(new TransactionKeySet(transaction, store.Transactions.Context));
+                await store.Transactions.RunAsync(fetches, store.Flow, cancellationToken).ConfigureAwait(false);
+                if (run._writes.Failure is { } failure)
+                    transaction.Abort(failure);
+            }
         }
     }
 
@@ -146,6 +160,18 @@ internal sealed class FunctionTransaction(
     public void Put(StoreKey key, StoreValue value, Expiry expiry = default) => Add(TxnOperation.Put(key, value, expiry));
 
     public void Delete(StoreKey key) => Add(TxnOperation.Delete(key));
+
+    public void Append<T>(FirecloudLog<T> log, T value)
+    {
+        ArgumentNullException.ThrowIfNull(log);
+        Add(log.CreateAppend(value));
+    }
+
+    public void Enqueue<T>(FirecloudQueue<T> queue, T value)
+    {
+        ArgumentNullException.ThrowIfNull(queue);
+        Add(queue.CreateAppend(value));
+    }
 
     /// <summary>Returns true if the type is a task whose result is another task.</summary>
     public static bool IsNestedTask(Type? type) =>
@@ -253,7 +279,39 @@ internal sealed class FunctionTransaction(
     private void Add(TxnOperation write)
     {
         lock (_keys)
-            Use(write.Key).Writes.Add(write.Operation);
+        {
+            Use(write.Key);
+            if (write.Operation is AttachedOperation attached)
+                Array.ForEach(attached.Attachment.GetKeys(write.Key), use => Use(use.Key).MayWrite |= use.MayWrite);
+            _keys[write.Key].MayWrite = true;
+            _keys[write.Key].Writes.Add(write.Operation);
+            _writes.Add(write.Key, write.Operation);
+        }
+    }
+
+    private void Add(StreamAppend append)
+    {
+        lock (_keys)
+        {
+            Use(append.Key).MayWrite = true;
+            _writes.Add(append.Key, append.Apply, append.Bytes);
+        }
+    }
+
+    // Returns false if the function needs a transaction of its own. Nothing has been written in that case.
+    private async ValueTask<bool> TryCommitInGroupAsync()
+    {
+        if (!_writes.HasSharedKeys || _ranges.Count > 0)
+            return false;
+        List<(Key, RecordVersion)> conditions = [];
+        foreach (var (key, use) in _keys)
+        {
+            if (use.Read is { IsCompletedSuccessfully: true } read)
+                conditions.Add((key, (await read.ConfigureAwait(false)).Version));
+        }
+        var write = new GroupWrite(_writes, conditions);
+        await call.RunAsync(write).ConfigureAwait(false);
+        return !write.HasFailedCondition;
     }
 
     private void ThrowIfEnded()
@@ -264,14 +322,14 @@ internal sealed class FunctionTransaction(
             );
     }
 
-    private KeyUse Use(Key key)
+    private KeyAccess Use(Key key)
     {
         ThrowIfEnded();
         if (_keys.TryGetValue(key, out var use))
             return use;
         if (Transaction.ValidateKeyCount(_keys.Count + 1) is { } refusal)
             call.ThrowIfFailed(refusal);
-        var added = new KeyUse();
+        var added = new KeyAccess();
         _keys[key] = added;
         return added;
     }
@@ -290,7 +348,7 @@ internal sealed class FunctionTransaction(
     private bool UsesOnly(IReadOnlyList<TransactionKey> keys) => keys.Count(IsUsedAsDeclared) == _keys.Count;
 
     private bool IsUsedAsDeclared(TransactionKey key) =>
-        _keys.TryGetValue(key.Key, out var use) && (key.MayWrite || use.Writes.Count == 0);
+        _keys.TryGetValue(key.Key, out var use) && (key.MayWrite || !use.MayWrite);
 
     private bool IsValidBlindWrite(Key key, TransactionRunner runner) =>
         _keys[key].Read is null && runner.Validate(key, mayWrite: true) is null;
@@ -308,22 +366,13 @@ internal sealed class FunctionTransaction(
         return true;
     }
 
-    private void Apply(Transaction transaction, int maxValueBytes)
-    {
-        foreach (var key in transaction.Keys)
-        {
-            foreach (var write in _keys.GetValueOrDefault(key.Key)?.Writes ?? [])
-            {
-                if (key.Run(write, maxValueBytes) is { Outcome: Outcome.TooLarge } failed)
-                    transaction.Abort(failed);
-            }
-        }
-    }
-
-    private sealed class KeyUse
+    private sealed class KeyAccess
     {
         public Task<OperationResult>? Read { get; set; }
 
+        public bool MayWrite { get; set; }
+
+        // The puts and deletes, which later reads of the function must see.
         public List<Operation> Writes { get; } = [];
     }
 }

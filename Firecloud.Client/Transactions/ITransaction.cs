@@ -63,4 +63,21 @@ public interface ITransaction
     /// <param name="key">The key.</param>
     /// <inheritdoc cref="Put" path="/exception"/>
     void Delete(StoreKey key);
+
+    /// <summary>
+    /// Appends an entry to a log when the transaction commits. An append reads nothing, so other appends never make the function
+    /// run again.
+    /// </summary>
+    /// <typeparam name="T">The type of the log's values.</typeparam>
+    /// <param name="log">A log of the same cluster.</param>
+    /// <param name="value">The value of the entry, which is copied.</param>
+    /// <inheritdoc cref="Put" path="/exception"/>
+    void Append<T>(FirecloudLog<T> log, T value);
+
+    /// <summary>Adds a job to a queue when the transaction commits.</summary>
+    /// <typeparam name="T">The type of the queue's values.</typeparam>
+    /// <param name="queue">A queue of the same cluster.</param>
+    /// <param name="value">The value of the job, which is copied.</param>
+    /// <inheritdoc cref="Put" path="/exception"/>
+    void Enqueue<T>(FirecloudQueue<T> queue, T value);
 }

@@ -92,6 +92,16 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
         );
     }
 
+    /// <summary>Commits writes in a group in the remaining time, and throws if that fails.</summary>
+    public async Task RunAsync(GroupWrite write)
+    {
+        _kind = OperationKind.Update;
+        _failure = null;
+        ThrowIfFailed(
+            await store.RunInGroupAsync(write, RequireTime(), isReported: false, cancellationToken).ConfigureAwait(false)
+        );
+    }
+
     /// <summary>Returns a result if it is a success. Otherwise, records it as the outcome of the call and throws.</summary>
     public OperationResult ThrowIfFailed(OperationResult result)
     {

@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Firecloud.Client.Keys;
+using Firecloud.Client.Ranges;
 using Firecloud.Client.Transactions;
 using Firecloud.Protocol.Model;
 using static Firecloud.Client.Json.JsonValues;
@@ -67,6 +68,13 @@ public sealed class Txn
 
     /// <summary>Returns an independent copy. It can share the lists, because every change replaces a list.</summary>
     internal Txn Copy() => (Txn)MemberwiseClone();
+
+    /// <summary>Returns a copy whose keys, ranges and lock names have a prefix.</summary>
+    internal Txn WithPrefix(KeyPrefix prefix) =>
+        new Txn()
+            .If(Conditions.Select(condition => condition.WithPrefix(prefix)))
+            .Then(ThenOperations.Select(step => step.WithPrefix(prefix)))
+            .Else(ElseOperations.Select(step => step.WithPrefix(prefix)));
 
     private static T[] Append<T>(IReadOnlyList<T> existing, IEnumerable<T> items)
     {
@@ -160,6 +168,11 @@ public sealed class TxnCondition
             : new(condition.Key, read => !condition.Holds(read));
     }
 
+    internal TxnCondition WithPrefix(KeyPrefix prefix) =>
+        Range is not null ? new(prefix.Add(Range), _holdsForCount!)
+        : LockNames.IsLockKey(Key.Span) ? new(new Key(LockNames.ToKey(prefix.Add(LockNames.TrimPrefix(Key.Span)).Bytes)), _holds!)
+        : new(prefix.Add(Key.Bytes).CopyToKey(), _holds!);
+
     internal bool Holds(in OperationResult read) => _holds!(read);
 
     internal bool Holds(long count) => _holdsForCount!(count);
@@ -193,6 +206,9 @@ public sealed class TxnOperation
     internal Operation Operation { get; }
 
     internal RangeOperation? Range { get; }
+
+    internal TxnOperation WithPrefix(KeyPrefix prefix) =>
+        Range is null ? new(prefix.Add(Key.Bytes), Operation) : new(Range.Action, prefix.Add(Range.Keys), Range.Limit);
 
     /// <summary>Creates an operation that reads a key. Its result is the entry, or null if the key does not exist.</summary>
     /// <param name="key">The key.</param>

@@ -1,4 +1,5 @@
 using Firecloud.Client.Calls;
+using Firecloud.Client.Entries;
 using Firecloud.Client.Keys;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -33,7 +34,11 @@ internal sealed class TxnEvaluation
         foreach (var condition in txn.Conditions.Where(condition => condition.Range is null))
             Declare(condition.Key, isWritten: false);
         foreach (var step in steps.Where(step => step.Range is null))
+        {
             Declare(step.Key, !step.Operation.IsGet);
+            foreach (var use in (step.Operation as AttachedOperation)?.Attachment.GetKeys(step.Key) ?? [])
+                Declare(use.Key, use.MayWrite);
+        }
         Keys = [.. _keys.Values];
         AddReads(txn.ThenOperations);
         AddReads(txn.ElseOperations);
@@ -95,7 +100,7 @@ internal sealed class TxnEvaluation
             }
             var key = _keys[step.Key];
             var before = GetEntry(key);
-            if (key.Run(step.Operation, MaxValueBytes) is { Outcome: Outcome.NotANumber or Outcome.TooLarge } failed)
+            if (Apply(step) is { } failed)
             {
                 transaction!.Abort(failed);
                 return null;
@@ -134,6 +139,17 @@ internal sealed class TxnEvaluation
             };
         }
     }
+
+    // Returns the result with which the transaction must abort, or null.
+    private OperationResult? Apply(TxnOperation step)
+    {
+        var result = RunOnKey(step.Key, step.Operation);
+        return result.Outcome is Outcome.NotANumber or Outcome.TooLarge
+            ? result
+            : (step.Operation as AttachedOperation)?.Attachment.Register(step.Key, RunOnKey);
+    }
+
+    private OperationResult RunOnKey(Key key, Operation operation) => _keys[key].Run(operation, MaxValueBytes);
 
     private OperationResult CreateListingRefusal() =>
         OperationResult.Refused(

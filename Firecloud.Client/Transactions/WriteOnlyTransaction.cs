@@ -10,6 +10,8 @@ internal sealed class WriteOnlyTransaction(ITransaction inner) : ITransaction
 {
     private bool _hasRead;
 
+    public ITransaction Inner => inner;
+
     /// <exception cref="InvalidOperationException">The function is async void or has started a read.</exception>
     public static void Run(ITransaction transaction, Action<ITransaction> function)
     {
@@ -36,6 +38,10 @@ internal sealed class WriteOnlyTransaction(ITransaction inner) : ITransaction
     public void Put(StoreKey key, StoreValue value, Expiry expiry = default) => inner.Put(key, value, expiry);
 
     public void Delete(StoreKey key) => inner.Delete(key);
+
+    public void Append<T>(FirecloudLog<T> log, T value) => inner.Append(log, value);
+
+    public void Enqueue<T>(FirecloudQueue<T> queue, T value) => inner.Enqueue(queue, value);
 
     private static InvalidOperationException CreateError() =>
         new("A transaction function that reads or awaits must return a Task or a ValueTask. Nothing was written.");

@@ -47,7 +47,14 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
     internal static BackupRecord? From(Key key, in OperationResult get) =>
         get.Value is null ? null : From(new RangeEntry(key, get.Version, get.ValueKind, get.Value, get.ExpiresAt, get.LeaseMs));
 
-    /// <summary>Creates the record from the result of a range read.</summary>
+    /// <summary>
+    /// Creates the records from the result of a range read. It omits the keys that are attached to a lock, because a copy has no
+    /// locks and would keep them forever.
+    /// </summary>
+    internal static IEnumerable<BackupRecord> From(IEnumerable<RangeEntry> entries) =>
+        entries.Where(entry => !AttachedExpiry.IsMark(entry.ExpiresAt)).Select(entry => From(entry));
+
+    /// <summary>Creates the record from one entry of a range read.</summary>
     internal static BackupRecord From(in RangeEntry entry) =>
         new(entry.Key.Bytes, entry.Value ?? [], entry.Version, entry.ExpiresAt)
         {

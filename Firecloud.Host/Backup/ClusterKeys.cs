@@ -80,7 +80,7 @@ internal sealed class ClusterKeys(FirecloudClient client, ClusterView cluster, C
             .SelectMany(range =>
                 FirecloudScans.ReadPagesAsync(client.Operations, range, null, ScanOptions.Bulk with { WithValues = withValues })
             )
-            .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
+            .SelectMany(page => BackupRecord.From(page.Entries));
 
     public string? GetDenial(byte[] key) =>
         cluster.MayAccess(key) ? null : "The key is outside the key prefixes of this client. Use the members' secret.";

@@ -101,7 +101,7 @@ internal static class FirecloudLines
                 FirecloudScans.ReadPagesAsync(client.Operations, each, null, ScanOptions.Bulk with { WithValues = true })
             )
             .Aggregate(AsyncEnumerable.Concat)
-            .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
+            .SelectMany(page => BackupRecord.From(page.Entries));
         return RunAsync();
 
         async Task<long> RunAsync()
@@ -180,10 +180,7 @@ internal static class FirecloudLines
         var response = await client.Ranges.ReadAsync(request, cancellationToken).ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
         if (response.Refusal is null)
-            return
-            [
-                .. response.Others.Prepend(response).SelectMany(each => each.Entries).Select(entry => BackupRecord.From(entry)),
-            ];
+            return [.. response.Others.Prepend(response).SelectMany(each => BackupRecord.From(each.Entries))];
         if (response.Refusal.Value.Reason != RefusalCode.PermissionDenied)
             onNoSnapshot?.Invoke();
         return null;

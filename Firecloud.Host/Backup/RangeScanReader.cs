@@ -65,8 +65,8 @@ internal sealed class RangeScanReader(FirecloudClient client)
                 _count += page.Entries.Count;
                 if (page.Statistics is { } statistics)
                     Fraction = (double)_count / Math.Max(1, statistics.Keys);
-                foreach (var entry in page.Entries)
-                    yield return BackupRecord.From(entry);
+                foreach (var record in BackupRecord.From(page.Entries))
+                    yield return record;
             }
         }
         finally

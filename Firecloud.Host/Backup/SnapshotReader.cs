@@ -91,7 +91,7 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
             foreach (var (key, record) in slice)
             {
                 Fraction = ++count / total;
-                if (!Rules.Protocol.Expiration.IsExpired(record, snapshot.WallMs))
+                if (!Rules.Protocol.Expiration.IsExpired(record, snapshot.WallMs) && !AttachedExpiry.IsMark(record.ExpiresAt))
                     add(BackupRecord.From(key, record));
             }
             slice.Clear();

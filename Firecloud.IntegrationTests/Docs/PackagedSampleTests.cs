@@ -120,6 +120,10 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         AssertConsoleSampleOutput(await PackedSamples.RunAsync(samples.Folder, program, _node));
     }
 
+    [Fact]
+    public async Task Etcd_sample_loses_no_order_through_kills_pauses_restarts_and_a_restore() =>
+        await MoveFromEtcdScenario.RunAsync(await samples.BuildAsync("move-from-etcd"));
+
     // This test uses trimming as a faster substitute for Native AOT: with dynamic code disabled, the restrictions are the same.
     // The build still takes about a minute, so the test is excluded from the default run. That run relies on the trimming and AOT
     // analyzers instead.

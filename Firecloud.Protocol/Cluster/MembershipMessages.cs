@@ -51,6 +51,13 @@ internal sealed record MembershipViewChanged(
     /// <summary>Gets the reserve budget that each member last reported.</summary>
     public IReadOnlyList<ReserveBudget> Budgets { get; init; } = ReserveBudget.AllUnlimited;
 
+    /// <summary>Returns true if a member is the lowest-numbered one that is usable and not avoided.</summary>
+    public bool IsFirstResponsive(int member)
+    {
+        var responsive = Usable - Avoided;
+        return responsive.Contains(member) && !Enumerable.Range(0, member).Any(responsive.Contains);
+    }
+
     /// <summary>Gets the members that are both reachable and voting.</summary>
     public MemberSet Usable => Reachable & Voting;
 

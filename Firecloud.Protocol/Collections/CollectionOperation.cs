@@ -51,6 +51,13 @@ internal sealed record CollectionOperation : Operation
 
     public static CollectionOperation EditList(Func<TreeCollection, TreeCollection> edit) => Edit(ValueKind.List, edit);
 
+    public static CollectionOperation EditStream(Action<StreamTree> edit) => Edit(ValueKind.Stream, tree =>
+        {
+            var stream = new StreamTree(tree);
+            edit(stream);
+            return stream.Tree;
+        });
+
     /// <summary>
     /// Creates an operation that overwrites a key with a collection. It deletes the key if there are no elements.
     /// </summary>

@@ -63,6 +63,9 @@ internal sealed class StreamTree
     public Dictionary<StreamId, StreamEntry> Find(IEnumerable<StreamId> ids) =>
         FindRecords(ids.Distinct().Select(StreamEntry.GetKey)).Select(StreamEntry.Decode).ToDictionary(entry => entry.Id);
 
+    /// <summary>Returns the preferred ID for a new entry, or the next ID if that is higher.</summary>
+    public StreamId GetNextId(StreamId preferred) => new(UInt128.Max(preferred.Value, Metadata.LastId.Value + 1));
+
     /// <summary>Adds an entry whose ID is above the last ID, and creates the stream if necessary.</summary>
     public void Append(StreamEntry entry)
     {

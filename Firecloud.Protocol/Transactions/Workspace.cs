@@ -128,6 +128,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <summary>Returns the scope of all writes of a key.</summary>
     public WriteScope GetScope(Key key) => _entries.GetValueOrDefault(key)?.Scope ?? WriteScope.Joint;
 
+    /// <summary>Returns the state of a declared key. Change it only through <see cref="TryRun"/>.</summary>
+    public TransactionKey GetState(Key key) => _entries[key];
+
     /// <summary>Returns the kind of the current value of a declared key.</summary>
     public ValueKind GetKind(Key key) => _entries[key].Changes.Current.ValueKind;
 

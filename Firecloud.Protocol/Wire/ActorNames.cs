@@ -23,6 +23,7 @@ internal static class ActorNames
 
     /// <summary>The name of the actor that deletes the idle commit slots of transactions.</summary>
     public const string SlotCleaner = "slot-cleaner";
+    public const string AttachmentCleaner = "attachment-cleaner";
 
     /// <summary>The name of the actor that deletes unreachable B-tree pages.</summary>
     public const string PageCollector = "page-collector";

@@ -88,7 +88,7 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
         while (read.Count < idle.Length)
         {
             var count = Math.Min(SlotCleanerActor.MaxConcurrentSlots, idle.Length - read.Count);
-            var gets = Enumerable.Range(0, count).Select(_ => _coordinator.ExpectMsg<PendingCall[]>().Single()).ToList();
+            var gets = Enumerable.Range(0, count).Select(_ => _coordinator.ExpectMsg<PendingRequest[]>().Single()).ToList();
             Assert.False(_coordinator.HasMessages || _ranges.HasMessages);
             read.AddRange(gets.Select(get => get.Key));
             gets.ForEach(get => get.Complete(FailureResults.Cancelled));

@@ -70,6 +70,7 @@ internal static class ClientCalls
             ["WatchKeyAsync"] = (c, k, t) => StartAsync(c.WatchKeyAsync(k, null, t)),
             ["LockAsync"] = (c, k, t) => c.LockAsync(k, null, t),
             ["TryLockAsync"] = (c, k, t) => c.TryLockAsync(k, null, t),
+            ["GetLockHolderAsync"] = (c, k, t) => c.GetLockHolderAsync(k, t),
         };
 
     /// <summary>Gets all operations.</summary>
@@ -83,6 +84,7 @@ internal static class ClientCalls
             ["GetPageAsync"] = (c, k, t) => c.GetPageAsync(KeyRange.Prefix(k), 1, t),
             ["CountAsync"] = (c, k, t) => c.CountAsync(KeyRange.Prefix(k), t),
             ["WatchAsync"] = (c, k, t) => StartAsync(c.WatchAsync(k.Text, null, t)),
+            ["GrantLeaseAsync"] = (c, _, t) => c.GrantLeaseAsync(TimeSpan.FromSeconds(10), cancellationToken: t),
             ["GetLimitsAsync"] = (c, _, t) => c.GetLimitsAsync(t),
         };
 

@@ -30,6 +30,7 @@ public sealed class StableSurfaceTests
     [InlineData("README.md", @"This is version ([^,]+),")]
     [InlineData("CHANGELOG.md", @"\A(?s:.*?)^## (\d\S+)")]
     [InlineData("samples/console/console.csproj")]
+    [InlineData("samples/move-from-etcd/move-from-etcd.csproj")]
     [InlineData("samples/move-from-redis/move-from-redis.csproj")]
     [InlineData("samples/shop/shop.csproj")]
     [InlineData("samples/web/web.csproj")]

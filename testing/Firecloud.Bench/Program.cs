@@ -32,6 +32,7 @@ Suite[] suites =
     CommitsBench.Suite,
     WatchBench.Suite,
     LocksBench.Suite,
+    LogsBench.Suite,
 ];
 var root = new RootCommand("Benchmarks Firecloud and compares it with other stores.");
 foreach (var suite in suites)

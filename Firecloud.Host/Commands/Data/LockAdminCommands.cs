@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
+using Firecloud.Client.Locks;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Protocol.Messages;
@@ -27,10 +28,17 @@ internal static class LockAdminCommands
                 "Break a lock and print its previous holder. Another client can acquire the lock before that holder has stopped its "
                     + "work. Exits with code 1 if the lock was not held.",
                 json,
-                async (client, key, isJson, cancellationToken) =>
-                    Printer.PrintDeleteResult(await client.GetAndDeleteAsync(key, cancellationToken), isJson)
+                UnlockAsync
             ),
         ];
+
+    private static async Task<int> UnlockAsync(FirecloudClient client, StoreKey key, bool isJson, CancellationToken stop)
+    {
+        var result = await client.GetAndDeleteAsync(key, stop);
+        // After a failure, the nodes remove the attached keys at the end of the lease.
+        await AttachedKeys.RemoveIfEndedAsync(client.Operations, LockNames.TrimPrefix(key.Bytes).ToArray(), stop);
+        return Printer.PrintDeleteResult(result, isJson);
+    }
 
     private static Command CreateListCommand(Option<bool> json)
     {

@@ -19,9 +19,15 @@ internal static class LockNames
     /// <summary>Returns true if the key stores a lock.</summary>
     public static bool IsLockKey(ReadOnlySpan<byte> key) => key.StartsWith(Prefix);
 
+    /// <summary>Returns true if the key stores a lock, or lists the keys that are attached to one.</summary>
+    public static bool BelongsToLock(ReadOnlySpan<byte> key) => IsLockKey(key) || AttachmentKeys.Contains(key);
+
     /// <summary>
-    /// Returns the name of the lock that the key stores, or the unchanged key if it does not store a lock. The key size limit
+    /// Returns the name of the lock to which the key belongs, or the unchanged key if it belongs to none. The key size limit
     /// applies to the result.
     /// </summary>
-    public static ReadOnlySpan<byte> TrimPrefix(ReadOnlySpan<byte> key) => IsLockKey(key) ? key[Prefix.Length..] : key;
+    public static ReadOnlySpan<byte> TrimPrefix(ReadOnlySpan<byte> key) =>
+        IsLockKey(key) ? key[Prefix.Length..]
+        : AttachmentKeys.Contains(key) ? AttachmentKeys.GetLockName(key)
+        : key;
 }

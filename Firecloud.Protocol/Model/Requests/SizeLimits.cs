@@ -48,7 +48,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// applies to the lock's name. The caller must already have rejected any reserved key that a user supplied.
     /// </summary>
     internal string? ValidateKeyOrLock(ReadOnlySpan<byte> key, int valueLength, bool allowReservedKeys = false) =>
-        LockNames.IsLockKey(key)
+        LockNames.BelongsToLock(key)
             ? ValidateLock(LockNames.TrimPrefix(key), valueLength)
             : Validate(key, valueLength, allowReservedKeys);
 
@@ -78,7 +78,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         : operation.Kind == OperationKind.Snapshot || LastBackup.IsAccess(key, operation) ? null
         : PageKeys.Contains(key.Span) ? ValidatePage(key, operation)
         : operation.Kind == OperationKind.Commit && !TransactionKeys.IsSlot(key.Span) ? "A commit requires a commit slot."
-        : LockNames.IsLockKey(key.Span) ? ValidateLock(KeyNames.Get(key.Span), operation.Value?.Length ?? 0)
+        : LockNames.BelongsToLock(key.Span) ? ValidateLock(KeyNames.Get(key.Span), operation.Value?.Length ?? 0)
         : !TransactionKeys.Contains(key) ? ValidateStored(key.Span, operation.Value?.Length ?? 0, allowReservedKeys)
         : operation is { Kind: OperationKind.Get or OperationKind.Put or OperationKind.CompareVersionAndSet, ReturnsOld: false }
         || operation.Kind is OperationKind.Pull or OperationKind.Commit

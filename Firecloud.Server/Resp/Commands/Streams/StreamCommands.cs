@@ -89,8 +89,7 @@ internal static class StreamCommands
             var last = stream.Metadata.LastId;
             if (last.Value >= highest.Value)
                 return Error(last == StreamId.Max ? StreamErrors.IdsExhausted : StreamErrors.IdTooLow);
-            var preferred = lowest ?? new StreamId((ulong)call.GetNowMs(), 0);
-            var id = new StreamId(UInt128.Max(preferred.Value, last.Value + 1));
+            var id = stream.GetNextId(lowest ?? new StreamId((ulong)call.GetNowMs(), 0));
             stream.Append(entry with { Id = id });
             trim.Apply(stream);
             return id;

@@ -15,12 +15,7 @@ internal static class StreamOperations
     public static CollectionOperation CreateRead(Action<StreamTree> read) =>
         CollectionOperation.Read(ValueKind.Stream, tree => read(new StreamTree((TreeCollection)tree)));
 
-    public static CollectionOperation CreateEdit(Action<StreamTree> edit) => CollectionOperation.Edit(ValueKind.Stream, tree =>
-        {
-            var stream = new StreamTree(tree);
-            edit(stream);
-            return stream.Tree;
-        });
+    public static CollectionOperation CreateEdit(Action<StreamTree> edit) => CollectionOperation.EditStream(edit);
 
     /// <summary>Applies a function to the command's stream, unless the arguments are invalid.</summary>
     public static ResponseWriter Run(this StreamArguments arguments, Func<StreamTree, StreamResponse> run)

@@ -8,14 +8,13 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Client.Calls;
 
 /// <summary>
-/// Executes writes to large collections, which are stored as B-trees. Such a write needs a transaction, because each B-tree page
-/// is a separate key. Concurrent calls on one collection form a <see cref="CommandGroup"/> and share a commit. The class is
-/// thread-safe.
+/// Executes the writes that need a transaction on keys that many calls share: large hashes, streams and the index of a lock's
+/// attached keys. Concurrent calls that share a key form a <see cref="CommandGroup"/> and one commit. The class is thread-safe.
 /// </summary>
 /// <param name="runner">The runner that sends the requests of each transaction phase.</param>
 /// <param name="connection">The connection, which knows the size limits.</param>
 /// <param name="timeout">The default timeout of a call.</param>
-internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection connection, TimeSpan timeout)
+internal sealed class GroupCommits(TransactionRunner runner, IClusterConnection connection, TimeSpan timeout)
 {
     // A lower bound for the group commit timeout, because individual calls may have longer timeouts than the client's default.
     private const int MinGroupTimeoutMs = 2000;
@@ -28,6 +27,9 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
     /// <summary>Returns true if the key held a B-tree when it was last written. The result is only a hint.</summary>
     public bool IsLikelyTree(Key key) => _treeKeys.Contains(key);
 
+    /// <summary>Records that a hash has been found to be a B-tree.</summary>
+    public void OnTreeFound(Key key) => _treeKeys.Set(key, ValueKind.HashTree);
+
     /// <summary>
     /// Returns true if a single-key write was not applied and must be repeated as a B-tree write, because the hash is too large
     /// for one value.
@@ -38,19 +40,25 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
 
     /// <summary>Executes and completes a call that has not been applied. The task never faults.</summary>
     /// <param name="call">The call.</param>
+    /// <param name="write">The writes of the call.</param>
     /// <param name="startMs">The value of <see cref="NowMs"/> at which the call's timeout has started.</param>
-    /// <param name="isFirstAttempt">True if the call was not first sent to the key's owner as an ordinary write.</param>
+    /// <param name="isReported">True if the request metrics do not include the call yet.</param>
     /// <param name="cancellationToken">The caller's token.</param>
-    public async Task RunAsync(ClientCall call, long startMs, bool isFirstAttempt, CancellationToken cancellationToken)
+    public async Task RunAsync(
+        ClientCall call,
+        GroupWrite write,
+        long startMs,
+        bool isReported,
+        CancellationToken cancellationToken
+    )
     {
-        if (!isFirstAttempt)
-            _treeKeys.Set(call.Key, ValueKind.HashTree);
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         stop.CancelAfter((int)Math.Max(0, startMs + call.TimeoutMs - NowMs));
         OperationResult result;
         try
         {
-            result = runner.Validate(call.Key, mayWrite: true) ?? await CommitAsync(call, stop.Token).ConfigureAwait(false);
+            result = await ValidateAsync(call, write, cancellationToken).ConfigureAwait(false)
+                ?? await CommitAsync(call, write, stop.Token).ConfigureAwait(false);
         }
         catch (OperationCanceledException)
         {
@@ -65,22 +73,35 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
                 );
         }
         call.Complete(result);
-        if (isFirstAttempt) // Otherwise, the request metrics already include the call's first attempt.
+        if (isReported)
         {
             var reported = new OperationResult(call.Kind) { Reason = call.Reason };
             runner.Report(CompletedRequest.From(call.Operation.Kind, reported, TimeSpan.FromMilliseconds(NowMs - startMs)));
         }
     }
 
-    private async Task<OperationResult> CommitAsync(ClientCall call, CancellationToken stop)
+    private async ValueTask<OperationResult?> ValidateAsync(ClientCall call, GroupWrite write, CancellationToken token)
+    {
+        try
+        {
+            if (connection.Store.Limits is null)
+                await connection.WaitUntilConnectedAsync(TimeSpan.FromMilliseconds(call.TimeoutMs), token).ConfigureAwait(false);
+        }
+        catch (FirecloudRefusedException e)
+        {
+            return OperationResult.Refused(RefusalCode.NotReady, e.Message);
+        }
+        return Transaction.ValidateKeyCount(write.Keys.DistinctBy(use => use.Key).Count())
+            ?? write.Keys.Select(use => runner.Validate(use.Key, use.MayWrite)).FirstOrDefault(refusal => refusal is not null);
+    }
+
+    private async Task<OperationResult> CommitAsync(ClientCall call, GroupWrite write, CancellationToken stop)
     {
         for (var priority = runner.CreatePriority(); ; )
         {
             stop.ThrowIfCancellationRequested();
-            var write = new Write(call, _treeKeys) { Keys = { new(call.Key, MayWrite: true, NeedsValue: true) } };
-            write.NeedsLock = true;
-            write.Bytes = call.Operation.Value!.Length;
-            var pipeline = new WritePipeline(write, priority);
+            write.Result = null;
+            var pipeline = new WritePipeline(call, write, priority);
             lock (_queue)
                 Start(_queue.Add(pipeline));
             try
@@ -91,11 +112,11 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
             {
                 pipeline.Cancel();
             }
-            var result = write.Result!.Value;
-            if (result.Kind == ResultKind.Refused)
+            if (write.Result is null or { Kind: ResultKind.Refused })
                 call.MarkNotApplied();
-            if (result.Reason == RefusalCode.TimedOut)
-                continue; // The group commit timed out. Retry until the call's own timeout expires.
+            // The write was deferred, or the group commit timed out. Retry until the call's own timeout expires.
+            if (write.Result is not { Reason: not RefusalCode.TimedOut } result)
+                continue;
             await runner.LocalFlow.Backpressure.WaitAsync(stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             return result.Kind == ResultKind.Done ? write.Evaluated : result;
         }
@@ -126,9 +147,19 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
     // Returns the group's transaction phases. In place of each Phase.Evaluation marker, evaluates the current write and yields
     // the reads for any B-tree pages that the write needs.
     private IEnumerable<Phase> GetRequests(CommandGroup group) =>
-        group
-            .Run(StartFinish)
-            .SelectMany(phase => phase == Phase.Evaluation ? ((Write)group.Current.Command).Evaluate(group.Workspace) : [phase]);
+        group.Run(StartFinish).SelectMany(phase => phase == Phase.Evaluation ? Evaluate(group) : [phase]);
+
+    private IEnumerable<Phase> Evaluate(CommandGroup group)
+    {
+        var pipeline = (WritePipeline)group.Current.Pipeline;
+        var write = (GroupWrite)group.Current.Command;
+        foreach (var fetch in write.Evaluate(group.Workspace))
+            yield return fetch;
+        _treeKeys.Set(write.Key, group.Workspace.GetKind(write.Key));
+        // Abort if the call has already timed out or been cancelled, because its caller may assume that nothing was written.
+        if (!pipeline.Call.TryMarkSent() && pipeline.Call.IsCompleted)
+            write.Abort = FailureResults.Cancelled;
+    }
 
     private void StartFinish(IEnumerator<Phase> phases)
     {
@@ -141,28 +172,11 @@ internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection co
         }
     }
 
-    private sealed class Write(ClientCall call, TreeKeys treeKeys) : AtomicCommand
-    {
-        public OperationResult Evaluated { get; private set; }
-
-        public override IEnumerable<(Key Key, Operation Operation)> Operations => [(call.Key, call.Operation)];
-
-        public IEnumerable<Phase> Evaluate(Workspace workspace)
-        {
-            OperationResult result;
-            while (workspace.TryRun(call.Key, call.Operation, out result) is { } fetch)
-                yield return fetch;
-            Evaluated = result;
-            treeKeys.Set(call.Key, workspace.GetKind(call.Key));
-            // Abort if the call has already timed out or been cancelled, because its caller may assume that nothing was written.
-            if (!call.TryMarkSent() && call.IsCompleted)
-                Abort = FailureResults.Cancelled;
-        }
-    }
-
-    private sealed class WritePipeline(Write write, long priority) : Pipeline([write], priority)
+    private sealed class WritePipeline(ClientCall call, GroupWrite write, long priority) : Pipeline([write], priority)
     {
         private readonly TaskCompletionSource _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public ClientCall Call => call;
 
         public Task Completion => _completion.Task;
 

@@ -1,0 +1,188 @@
+using System.Runtime.CompilerServices;
+using Firecloud.Client.Calls;
+using Firecloud.Client.Keys;
+using Firecloud.Common.Timing;
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Streams;
+
+/// <summary>One delivery of a job. The count tells it from the other deliveries of the same job.</summary>
+internal sealed record Delivery(StreamId Id, byte[] Value, long Count);
+
+/// <summary>Implements <see cref="FirecloudQueue{T}"/> on a stream with one consumer group. See docs/internals/coordination.md.</summary>
+#pragma warning disable CA1001 // The semaphore has no wait handle, and so nothing to dispose.
+internal sealed class WorkQueue(StoreOperations store, Key key, QueueOptions options)
+#pragma warning restore CA1001
+{
+    private const int MaxScanIntervalMs = 1000;
+    private const int FirstScanStep = 64;
+
+    // The delivery time of a job that its worker has released, which makes it overdue.
+    private const long ReleasedMs = 0;
+
+    private static readonly byte[] GroupName = [.. "workers"u8];
+
+    // All workers share one name, because the stream would keep the consumer of every process that has ever run.
+    private static readonly byte[] ConsumerName = [.. "firecloud"u8];
+
+    private readonly KeyChanges _changes = new(store, key);
+
+    // Only one idle worker waits for a change, so that a new job does not wake all of them.
+    private readonly SemaphoreSlim _idleTurn = new(1);
+    private readonly long _visibilityMs = (long)options.VisibilityTimeout.TotalMilliseconds;
+    private long _nextScanMs = long.MinValue;
+
+    public StoreOperations Store => store;
+
+    private long ScanIntervalMs => Math.Min(MaxScanIntervalMs, _visibilityMs / 4);
+
+    // A search for overdue jobs reads all pending entries, which is too expensive for every delivery.
+    private bool IsScanDue => store.Time.MonotonicMs() >= Volatile.Read(ref _nextScanMs);
+
+    public StreamAppend CreateAppend(byte[] value) => new(key, value, (stream, _) => GetOrAddGroup(stream));
+
+    public Task<long> CountAsync(CancellationToken token) => ReadAsync(stream => stream?.Length ?? 0, token);
+
+    public Task<Delivery?> TryReceiveAsync(CancellationToken token)
+    {
+        Volatile.Write(ref _nextScanMs, long.MinValue);
+        return TryTakeAsync(token);
+    }
+
+    public async IAsyncEnumerable<Delivery> ConsumeAsync([EnumeratorCancellation] CancellationToken token)
+    {
+        _changes.AddReader();
+        try
+        {
+            while (true)
+            {
+                yield return await _changes.RetryAsync(() => TryTakeAsync(token), token).ConfigureAwait(false)
+                    ?? await WaitForJobAsync(token).ConfigureAwait(false);
+            }
+        }
+        finally
+        {
+            _changes.RemoveReader();
+        }
+    }
+
+    public Task<bool> AcknowledgeAsync(Delivery delivery, CancellationToken token) =>
+        EditAsync(
+            (stream, _) =>
+                stream.FindGroup(GroupName) is { } group
+                && new StreamRemoval(stream, ReferencePolicy.RequireAcknowledged).AcknowledgeAndRemove(group, [delivery.Id])
+                    is not [RemovalResult.NotFound],
+            token
+        );
+
+    public Task<bool> ExtendAsync(Delivery delivery, CancellationToken token) =>
+        EditAsync((stream, nowMs) => TrySetTime(stream, delivery, deliveredAtMs: nowMs, nowMs), token);
+
+    public async Task<bool> ReleaseAsync(Delivery delivery, CancellationToken token)
+    {
+        var isReleased = await EditAsync((stream, nowMs) => TrySetTime(stream, delivery, ReleasedMs, nowMs), token)
+            .ConfigureAwait(false);
+        Volatile.Write(ref _nextScanMs, long.MinValue);
+        return isReleased;
+    }
+
+    private static ConsumerGroup GetOrAddGroup(StreamTree stream)
+    {
+        if (stream.FindGroup(GroupName) is { } existing)
+            return existing;
+        var group = new StreamGroup(GroupName, LastId: default, StreamGroup.UnknownCount);
+        stream.AddGroup(group);
+        return new ConsumerGroup(stream, group);
+    }
+
+    private static bool TrySetTime(StreamTree stream, Delivery delivery, long deliveredAtMs, long nowMs)
+    {
+        var group = stream.FindGroup(GroupName);
+        if (group?.FindPending([delivery.Id]) is not [var pending] || pending.DeliveryCount != delivery.Count)
+            return false;
+        group.Assign(ConsumerName, nowMs, [pending with { DeliveredAtMs = deliveredAtMs }]);
+        return true;
+    }
+
+    private static Backlog GetBacklog(StreamTree? stream)
+    {
+        var group = stream?.FindGroup(GroupName);
+        var pending = group?.GetPending(null, default, StreamId.Max, FirstScanStep) ?? [];
+        return new Backlog(
+            HasNew: stream?.CountAfter(group?.State.LastId ?? default) > 0,
+            HasPending: pending.Length > 0,
+            HasReleased: Array.Exists(pending, entry => entry.DeliveredAtMs == ReleasedMs)
+        );
+    }
+
+    // A waiting worker only reads until there is work, so that it does not compete for the lock of the stream.
+    private async Task<Delivery> WaitForJobAsync(CancellationToken token)
+    {
+        await _idleTurn.WaitAsync(token).ConfigureAwait(false);
+        try
+        {
+            while (true)
+            {
+                var changed = _changes.Next;
+                var backlog = await _changes.RetryAsync(() => ReadAsync(GetBacklog, token), token).ConfigureAwait(false);
+                if (backlog.HasReleased)
+                    Volatile.Write(ref _nextScanMs, long.MinValue);
+                var mayHaveJob = backlog.HasNew || (backlog.HasPending && IsScanDue);
+                if (mayHaveJob && await _changes.RetryAsync(() => TryTakeAsync(token), token).ConfigureAwait(false) is { } job)
+                    return job;
+                var timeout = backlog.HasPending ? TimeSpan.FromMilliseconds(ScanIntervalMs) : Timeout.InfiniteTimeSpan;
+                await _changes.WaitAsync(changed, timeout, token).ConfigureAwait(false);
+            }
+        }
+        finally
+        {
+            _idleTurn.Release();
+        }
+    }
+
+    private Task<Delivery?> TryTakeAsync(CancellationToken token) => EditAsync(Take, token);
+
+    private Delivery? Take(StreamTree stream, long nowMs)
+    {
+        if (!stream.Exists)
+            return null;
+        var group = GetOrAddGroup(stream);
+        if (IsScanDue && TakeOverdue(group, nowMs) is { } overdue)
+            return overdue;
+        return group.DeliverNew(ConsumerName, count: 1, needsAck: true, nowMs) is [var entry]
+            ? new Delivery(entry.Id, StreamCodec.GetValue(entry), Count: 1)
+            : null;
+    }
+
+    private Delivery? TakeOverdue(ConsumerGroup group, long nowMs)
+    {
+        var claim = new StreamClaim(ConsumerName, _visibilityMs);
+        foreach (var pending in group.ScanPending(null, default, StreamId.Max, FirstScanStep))
+        {
+            if (pending.GetIdleMs(nowMs) >= _visibilityMs && claim.Claim(group, [pending.Id], nowMs) is [var entry])
+                return new Delivery(
+                    entry.Id,
+                    StreamCodec.GetValue(entry),
+                    StreamPendingEntry.AddDeliveries(pending.DeliveryCount, 1)
+                );
+        }
+        Volatile.Write(ref _nextScanMs, store.Time.MonotonicMs() + ScanIntervalMs);
+        return null;
+    }
+
+    private Task<T> EditAsync<T>(Func<StreamTree, long, T> edit, CancellationToken token)
+    {
+        T? result = default;
+        var write = GroupWrite.For(key, (stream, nowMs) => result = edit(stream, nowMs), bytes: 0);
+        return store.CallInGroupAsync(write, _ => result!, token);
+    }
+
+    private async Task<T> ReadAsync<T>(Func<StreamTree?, T> read, CancellationToken token)
+    {
+        var reader = await CollectionReader.OpenAsync(store, key.Bytes, token).ConfigureAwait(false);
+        return await reader.ReadStreamAsync(count: 1, (stream, _) => read(stream)).ConfigureAwait(false);
+    }
+
+    private readonly record struct Backlog(bool HasNew, bool HasPending, bool HasReleased);
+}
