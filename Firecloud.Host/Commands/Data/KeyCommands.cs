@@ -11,7 +11,7 @@ internal static class KeyCommands
 {
     private static readonly Option<Duration> TimeToLiveOption = DurationOption.Create(
         "--ttl",
-        "Let the key expire after this time instead of keeping it indefinitely",
+        "Without this option, put removes an expiration and cas keeps it. With it, the key expires after this time",
         min: TimeSpan.FromMilliseconds(1),
         max: TimeSpan.FromSeconds(1_000_000_000),
         defaultValue: null
