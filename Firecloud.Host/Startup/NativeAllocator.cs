@@ -6,7 +6,7 @@ namespace Firecloud.Host.Startup;
 
 /// <summary>
 /// Limits glibc's allocator to one arena. With several, it retains the memory of evicted cache blocks in each of them, and a busy
-/// node keeps growing. See "Memory under full load" in docs/internals/endurance.md.
+/// node keeps growing. See "Memory" in docs/operations/sizing.md.
 /// </summary>
 internal static class NativeAllocator
 {

@@ -1,3 +1,7 @@
+- name: Limits
+  href: limits.md
+- name: Known issues
+  href: ../known-issues.md
 - name: Compatibility
   href: compatibility.md
 - name: Command line
@@ -6,8 +10,6 @@
   href: cli-commands.md
 - name: Configuration
   href: configuration.md
-- name: Authorization
-  href: authorization.md
 - name: Redis protocol
   href: redis-protocol.md
 - name: Redis commands
