@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a benchmark on this machine. docs/benchmarks/results.md describes the benchmarks and their results.
+# Runs a benchmark on this machine. docs/benchmarks/running.md describes the benchmarks.
 # The exit code is 1 if a target is missed or a run is invalid, and 2 if the benchmark cannot run.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"

@@ -23,7 +23,7 @@ public sealed class OutageChartTests
     [Fact]
     public void Chart_shows_the_published_outages()
     {
-        var table = new DocumentSection("docs/internals/fault-injection.md", "outages")
+        var table = new DocumentSection("docs/benchmarks/results.md", "outages")
             .Read()
             .Split('\n')
             .TakeWhile(line => line.Length > 0)

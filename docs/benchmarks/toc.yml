@@ -1,2 +1,4 @@
 - name: Benchmark results
   href: results.md
+- name: Running the benchmarks
+  href: running.md

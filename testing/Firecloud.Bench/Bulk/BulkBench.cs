@@ -3,7 +3,7 @@ using Firecloud.Bench.Stores;
 
 namespace Firecloud.Bench.Bulk;
 
-/// <summary>Measures the operations that touch a whole store. See docs/benchmarks/results.md for the method.</summary>
+/// <summary>Measures the operations that touch a whole store. See docs/benchmarks/running.md for the method.</summary>
 internal static class BulkBench
 {
     public static readonly Suite Suite = new(

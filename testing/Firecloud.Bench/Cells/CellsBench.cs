@@ -73,7 +73,7 @@ internal static class CellsBench
                 $"{Format(report.Summarize(four[CellLoad.LinkUse])?.Median, "0")}%",
             ]);
         }
-        new DocumentSection("docs/operations/scale-out.md", "capacity").Write($"{table.ToMarkdown()}\n{report.Conditions}\n");
+        new DocumentSection("docs/benchmarks/results.md", "capacity").Write($"{table.ToMarkdown()}\n{report.Conditions}\n");
 
         static string Format(double? value, string format) => value?.ToString(format, CultureInfo.InvariantCulture) ?? "invalid";
     }

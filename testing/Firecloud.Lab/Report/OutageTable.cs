@@ -7,7 +7,7 @@ namespace Firecloud.Lab.Report;
 /// <summary>The published comparison of the outages of Firecloud and etcd, from which the README's chart is drawn.</summary>
 internal static class OutageTable
 {
-    public static readonly DocumentSection Section = new("docs/internals/fault-injection.md", "outages");
+    public static readonly DocumentSection Section = new("docs/benchmarks/results.md", "outages");
 
     public static readonly string[] Scenarios = ["kill-master", "pause-master", "master-alone", "kill-others", "chain-end"];
 
