@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the checks of a release, and writes a table of their results. See "Prepare a release" in docs/reference/artifacts.md.
+# Runs the checks of a release, and writes a table of their results. See docs/internals/releasing.md.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 cd "$root"

@@ -42,3 +42,5 @@
   href: endurance.md
 - name: Performance
   href: performance.md
+- name: Preparing a release
+  href: releasing.md
