@@ -54,7 +54,7 @@ internal static class ClusterChecks
             .. FindMismatches(
                 responding,
                 s => $"version {s.Version}",
-                "Complete the rolling upgrade. See docs/operations/runbook.md."
+                "Complete the rolling upgrade. See docs/operations/upgrade.md."
             ),
             .. FindMismatches(
                 responding,
@@ -176,7 +176,7 @@ internal static class ClusterChecks
                 $"The node is not voting (state: {status.State}). {status.NotVotingReason}".TrimEnd(),
                 status.State == "recovering"
                     ? "Wait for the recovery to complete before you stop another member."
-                    : "Check the end of the node's log, and see docs/operations/runbook.md."
+                    : "Check the end of the node's log, and see docs/operations/recovery.md."
             );
         }
         if (status.Health is { Problem: { } problem, Description: { } description })

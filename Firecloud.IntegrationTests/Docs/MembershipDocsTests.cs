@@ -7,14 +7,14 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Docs;
 
 /// <summary>
-/// Runs the membership commands from docs/operations/deployment.md against a test cluster. Only the node addresses are changed.
+/// Runs the membership commands from docs/operations/membership.md against a test cluster. Only the node addresses are changed.
 /// </summary>
 [Trait("Category", "Extended")]
 public sealed partial class MembershipDocsTests(ITestOutputHelper output)
 {
     private const string Program = "firecloud ";
 
-    // Maps the last octet of the IP address of each node that deployment.md adds to that node's index in the member list.
+    // Maps the last octet of the IP address of each node that membership.md adds to that node's index in the member list.
     private static readonly Dictionary<int, int> SlotsByLastOctet = new()
     {
         [5] = 3,
@@ -26,10 +26,9 @@ public sealed partial class MembershipDocsTests(ITestOutputHelper output)
     public async Task Documented_membership_commands_succeed_and_produce_the_expected_members()
     {
         await using var cluster = await InProcessCluster.StartAsync(spares: 3);
-        var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));
-        var section = page[page.IndexOf("## Change the members", StringComparison.Ordinal)..];
-        section = section[..section.IndexOf("## What happens", StringComparison.Ordinal)];
-        await cluster.CrashAsync(3); // The example in deployment.md assumes that the fourth node has failed.
+        var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "membership.md"));
+        var section = page[page.IndexOf("## Replace a failed machine", StringComparison.Ordinal)..];
+        await cluster.CrashAsync(3); // The example in membership.md assumes that the fourth node has failed.
         var commands = section.Split('\n').Where(l => l.StartsWith(Program, StringComparison.Ordinal)).ToList();
         Assert.Equal(7, commands.Count);
         foreach (var command in commands)

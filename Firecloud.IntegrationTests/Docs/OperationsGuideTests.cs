@@ -28,9 +28,7 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
     public async Task Documented_deployment_serves_every_call_during_rotations_and_rolling_restarts()
     {
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));
-        var steps = page[
-            page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## In containers", StringComparison.Ordinal)
-        ];
+        var steps = page[page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## Ports", StringComparison.Ordinal)];
         var blocks = CodeBlock().Matches(steps).Select(m => RedirectOutput(m.Groups[1].Value)).ToList();
         Assert.Equal(9, blocks.Count);
         var verifyCommands = blocks[4].Split('\n');

@@ -11,7 +11,7 @@ namespace Firecloud.Server.Web;
 
 /// <summary>
 /// Maps the HTTP endpoint for membership changes, which is equivalent to the <c>firecloud member</c> command. See
-/// docs/operations/deployment.md.
+/// docs/operations/membership.md.
 /// </summary>
 internal static class MemberEndpoints
 {

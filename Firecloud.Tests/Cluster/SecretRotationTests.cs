@@ -9,7 +9,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Cluster;
 
-/// <summary>Tests the secret rotation procedure of docs/operations/runbook.md in a running cluster under load.</summary>
+/// <summary>Tests the secret rotation procedure of docs/operations/security.md in a running cluster under load.</summary>
 public sealed class SecretRotationTests(ITestOutputHelper output)
 {
     private const string OldSecret = TestSecrets.Old;

@@ -12,7 +12,7 @@ public sealed partial class ClientSecretExampleTests
     [Theory]
     [InlineData("backups.md")]
     [InlineData("kubernetes.md")]
-    [InlineData("runbook.md")]
+    [InlineData("security.md")]
     public void Documented_client_secrets_are_valid(string page)
     {
         var text = File.ReadAllText(Path.Combine(Command.Root, "docs", "operations", page));

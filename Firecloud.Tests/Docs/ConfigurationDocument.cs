@@ -71,8 +71,8 @@ internal static class ConfigurationDocument
 
             ### Security
 
-            See [Authorization](authorization.md) for details. The first four settings apply to every actor system that uses the
-            UDP transport, including that of a client.
+            See [Security](../operations/security.md) for details. The first four settings apply to every actor system that
+            uses the UDP transport, including that of a client.
 
             {{FormatTable(Secrets.Section)}}
 

@@ -17,7 +17,7 @@ internal static class Secrets
     /// cannot choose their secret.
     /// </summary>
     internal const string WeakSecretRemedy =
-        "Generate a secret with: firecloud new-secret. Then roll it out as described in docs/operations/runbook.md, Secrets.";
+        "Generate a secret with: firecloud new-secret. Then roll it out as described in docs/operations/security.md, Secrets.";
 
     public const string Section = TransportConstants.SecuritySection;
 

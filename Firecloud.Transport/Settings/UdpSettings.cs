@@ -109,7 +109,7 @@ internal sealed class UdpSettings
                 + "(127.0.0.1), because anyone who can reach the port could read and write all data. "
                 + $"Set {Secrets.Section}.secrets = [\"file:PATH\"] "
                 + "with the same secret on all nodes (generate one with: firecloud new-secret), or set allow-insecure = on if the network "
-                + "is trusted. See docs/operations/runbook.md, Secrets."
+                + "is trusted. See docs/operations/security.md, Secrets."
         );
     }
 

@@ -1,15 +1,29 @@
 - name: Deployment
   href: deployment.md
-- name: Sizing
-  href: sizing.md
 - name: Kubernetes
   href: kubernetes.md
-- name: Migrating from Redis or etcd
-  href: migration.md
+- name: Containers
+  href: containers.md
+- name: Sizing
+  href: sizing.md
+- name: Security
+  href: security.md
 - name: Backup and restore
   href: backups.md
-- name: Runbook
-  href: runbook.md
+- name: Export and import
+  href: export.md
+- name: Migrating from Redis or etcd
+  href: migration.md
+- name: Restart and upgrade
+  href: upgrade.md
+- name: Changing the members
+  href: membership.md
+- name: Disks and eviction
+  href: disks.md
+- name: Troubleshooting
+  href: troubleshooting.md
+- name: Recovering from lost data
+  href: recovery.md
 - name: Scaling out
   href: scale-out.md
 - name: Recovering a cell

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Model;
 
-/// <summary>The keys that hold caches. See "Eviction" in docs/operations/runbook.md.</summary>
+/// <summary>The keys that hold caches. See "Eviction" in docs/operations/disks.md.</summary>
 /// <param name="prefixes">The prefixes of the names, which apply in every database.</param>
 /// <param name="databases">The databases that hold only caches.</param>
 internal sealed class CacheKeys(byte[][] prefixes, int[] databases)

@@ -53,7 +53,7 @@ internal sealed class SecureCluster : IAsyncDisposable
                 firecloud.storage.block-cache = 64 MiB
                 firecloud.advanced.coordinator.max-cached-keys = 5000
                 firecloud.http.listen = "*:{{HttpPort}}"
-                # The receive buffer has the size that the runbook recommends, because a warning about drops would fail the run.
+                # The receive buffer has the size from troubleshooting.md, because a warning about drops would fail the run.
                 akka.remote.firecloud-udp.advanced.send-buffer = {{FirecloudStore.DefaultSocketBufferBytes}} B
                 {{_pki.GetSettings(_pki.IssueServer())}}
                 {{(settings is null ? "" : $"include \"{settings}\"")}}

@@ -7,7 +7,7 @@ namespace Firecloud.Server.Resp.Commands.Node;
 
 /// <summary>
 /// Implements the admin command FIRECLOUD.MEMBER, which is equivalent to the <c>firecloud member</c> CLI command (see
-/// docs/operations/deployment.md).
+/// docs/operations/membership.md).
 /// </summary>
 internal static class MemberCommand
 {
