@@ -45,7 +45,7 @@ internal static class CommandsMarkdown
         - **Pipelining.** The commands of a connection take effect in the order sent. See [Pipelines](redis-protocol.md#pipelines).
         - **Errors.** After an `UNKNOWN` or `PARTIAL` error, or if the connection is lost before the response arrives, the command may have been
           applied. See [Handling an unknown outcome](../concepts/guarantees.md#handling-an-unknown-outcome).
-          Any other error means that the command was not applied.
+          Any other error means that the command was not applied, except that a script keeps the writes before its error.
         - **Implicit transactions.** Some client libraries wrap every pipeline in MULTI and EXEC. The limits of a transaction then apply to the
           pipeline. If you do not need atomicity, a plain pipeline is faster (in Python, use `pipeline(transaction=False)`).
         - **Reported version.** Firecloud identifies itself as Redis 8.4, the first version with commands that release a lock safely (DELEX, SET IFEQ).

@@ -381,23 +381,16 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     }
 
     [Fact]
-    public async Task Queue_sample_gives_each_job_to_exactly_one_worker()
+    public async Task Rename_sample_moves_a_binary_value_for_exactly_one_caller()
     {
-        await Other.PutManyAsync([
-            .. Enumerable.Range(0, 6).Select(i => new KeyValuePair<StoreKey, StoreValue>($"todo/{i}", $"{i}")),
-        ]);
-        var claimed = new ConcurrentBag<int>();
-        await Task.WhenAll(
-            Enumerable
-                .Range(0, 4)
-                .Select(async worker =>
-                {
-                    while (await TransactionGuide.ClaimAsync(GetClient(worker % 2 == 0), $"{worker}") is { } job)
-                        claimed.Add(int.Parse(job, CultureInfo.InvariantCulture));
-                })
+        byte[] value = [0xFF, 0x00, 0xC3];
+        await Other.PutAsync("draft", value);
+        var entry = (await Other.GetAsync("draft"))!;
+        var results = await Task.WhenAll(
+            Enumerable.Range(0, 4).Select(i => TransactionGuide.RenameAsync(GetClient(i % 2 == 0), "draft", entry, $"final/{i}"))
         );
-        Assert.Equal(Enumerable.Range(0, 6), claimed.Order());
-        Assert.Equal(6, await Other.CountAsync(KeyRange.Prefix("running/")));
+        Assert.Single(results, isRenamed => isRenamed);
+        Assert.Equal(value, Assert.Single(await Other.SnapshotAsync(KeyRange.Prefix("final/"))).Value.Value.ToArray());
         await using var held = await Other.LockAsync("report");
         Assert.True(await TransactionGuide.PublishAsync(Other, held));
     }

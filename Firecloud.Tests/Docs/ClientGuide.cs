@@ -142,6 +142,16 @@ internal static class ClientGuide
         return result.Swapped;
     }
 
+    public static async Task UseViewsAsync(IFirecloudClient client)
+    {
+        // Start of the code sample in client.md.
+        var tenant = client.WithPrefix("t/acme/");
+        var orders = tenant.WithPrefix("orders/").As<Order>();
+        await orders.PutAsync("1", new Order("new", Items: 3)); // Writes the key t/acme/orders/1.
+        await tenant.TransactAsync(async tx => tx.Put("order count", $"{await orders.In(tx).CountAsync()}"));
+        // End of the code sample in client.md.
+    }
+
     public static async Task<bool> UseVersionAsync(IFirecloudClient client)
     {
         // Start of the code sample in client.md.

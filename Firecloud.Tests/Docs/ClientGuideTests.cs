@@ -102,6 +102,14 @@ public sealed class ClientGuideTests(ClientFixture fixture) : IClassFixture<Clie
     }
 
     [Fact]
+    public async Task View_sample_writes_below_its_prefix()
+    {
+        await ClientGuide.UseViewsAsync(_client);
+        Assert.NotNull(await _client.GetAsync("t/acme/orders/1"));
+        Assert.Equal("1", (await _client.GetAsync("t/acme/order count"))?.Text);
+    }
+
+    [Fact]
     public async Task Version_sample_succeeds_with_a_parsed_version() => Assert.True(await ClientGuide.UseVersionAsync(_client));
 
     [Fact]

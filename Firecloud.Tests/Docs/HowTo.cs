@@ -88,6 +88,15 @@ internal static class HowTo
         // End of the code sample in lock.md.
     }
 
+    public static async Task RegisterAsync(IFirecloudClient client, string address, Func<CancellationToken, Task> serve)
+    {
+        // Start of the code sample in lock.md.
+        await using var lease = await client.GrantLeaseAsync(TimeSpan.FromSeconds(10));
+        await client.PutAsync($"services/api/{address}", address, Expiry.With(lease));
+        await serve(lease.Lost);
+        // End of the code sample in lock.md.
+    }
+
     public static async Task LeadAsync(
         IFirecloudClient client,
         Func<CancellationToken, Task> lead,

@@ -31,6 +31,7 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
                 {
                     "akka.md" => "shop",
                     "aspire.md" => "aspire",
+                    "move-from-etcd.md" => "move-from-etcd",
                     "hangfire.md" or "move-from-redis.md" => "move-from-redis",
                     _ => null,
                 } is

@@ -63,19 +63,15 @@ internal static class TransactionGuide
         return hasSeat;
     }
 
-    public static async Task<string?> ClaimAsync(IFirecloudClient client, string worker)
+    public static async Task<bool> RenameAsync(IFirecloudClient client, string from, Entry entry, string to)
     {
         // Start of the code sample in transactions.md.
-        await foreach (var (key, job) in client.EntriesAsync("todo/"))
-        {
-            var claim = new Txn()
-                .If(TxnCondition.VersionEquals(key, job.Version))
-                .Then(TxnOperation.Delete(key), TxnOperation.Put($"running/{worker}/{key.Text}", job.Text));
-            if ((await client.ExecuteAsync(claim)).Succeeded)
-                return job.Text;
-        }
-        return null; // The queue is empty, or other workers have claimed all jobs.
+        var rename = new Txn()
+            .If(TxnCondition.VersionEquals(from, entry.Version), TxnCondition.Absent(to))
+            .Then(TxnOperation.Delete(from), TxnOperation.Put(to, entry.Value));
+        var isRenamed = (await client.ExecuteAsync(rename)).Succeeded;
         // End of the code sample in transactions.md.
+        return isRenamed;
     }
 
     public static async Task<bool> PublishAsync(IFirecloudClient client, IFirecloudLock lockHandle)

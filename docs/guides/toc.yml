@@ -6,6 +6,8 @@
   href: aspnet-core.md
 - name: Move an ASP.NET Core application from Redis
   href: move-from-redis.md
+- name: Move from etcd
+  href: move-from-etcd.md
 - name: Aspire
   href: aspire.md
 - name: Akka.NET clusters
@@ -26,6 +28,10 @@
   href: configuration.md
 - name: Watching keys
   href: watch.md
+- name: Durable logs
+  href: log.md
+- name: Work queues
+  href: queue.md
 - name: Publish and subscribe
   href: publish-subscribe.md
 - name: Background jobs with Hangfire

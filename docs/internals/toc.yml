@@ -14,6 +14,8 @@
   href: command-groups.md
 - name: Collections
   href: collections.md
+- name: Attached keys, logs and queues
+  href: coordination.md
 - name: Backups
   href: backups.md
 - name: Lua sandbox
