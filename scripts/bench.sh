@@ -31,7 +31,7 @@ case "${1:-}" in
         publish() {
             FIRECLOUD_PUBLISH=1 scripts/bench.sh "$@" --seconds 5 || { status=$?; [[ $status == 1 ]] || exit "$status"; }
         }
-        for suite in results transactions collections streams; do
+        for suite in results transactions collections streams logs; do
             publish "$suite" --rounds 3 --warm 30 --max-warm 60
         done
         publish applications

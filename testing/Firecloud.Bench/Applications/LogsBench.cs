@@ -91,8 +91,9 @@ internal static class LogsBench
             () => queue.EnqueueAsync(Value),
             async () =>
             {
-                await foreach (var job in queue.ConsumeAsync().Take(JobsPerWorker))
-                    await job.AcknowledgeAsync();
+                await using var jobs = queue.ConsumeAsync().GetAsyncEnumerator();
+                for (var i = 0; i < JobsPerWorker && await jobs.MoveNextAsync(); i++)
+                    await jobs.Current.AcknowledgeAsync();
             }
         );
     }

@@ -148,6 +148,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. CellLogMutants.All,
         .. PatchedMutants.SeveralCells,
         .. PatchedMutants.UnitTested,
+        .. AttachmentMutants.All,
         new("ScanWithoutQuorumAgreement", () => new Rules { Quorums = new ScanWithoutQuorumAgreement() })
         {
             PreferredSwarm = RangeSwarms.DivergentSlices,
