@@ -61,6 +61,14 @@ internal sealed class PageSet(ICache<PageAddress, TreeNode>? cache, SizeLimits l
         SelectedBytes = 0;
     }
 
+    /// <summary>Runs a read whose result is discarded, so that its elements do not count toward the limits twice.</summary>
+    public void Prefetch(Action read)
+    {
+        var before = (_scannedBytes, _selectedCount, SelectedBytes);
+        read();
+        (_scannedBytes, _selectedCount, SelectedBytes) = before;
+    }
+
     /// <summary>Returns the keys of the next batch of missing pages. Pass the result of each get to <see cref="Add"/>.</summary>
     public List<Key> TakeMissing()
     {

@@ -91,6 +91,9 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     /// <summary>Returns a stream's records at the positions [start, end).</summary>
     public CollectionMember[] GetRange(long start, long end) => start < end ? GetRange(ByName, start, end) : [];
 
+    /// <inheritdoc cref="PageSet.Prefetch"/>
+    public void Prefetch(Action read) => pages.Prefetch(read);
+
     /// <summary>Reduces a number of consecutive records until their leaves fit a size, or only one record remains.</summary>
     public long CountFitting(long start, long count, long maxBytes)
     {

@@ -61,7 +61,7 @@ internal sealed class RespPipeline : Pipeline
             (key is { } only ? $"The command on the key '{RespErrors.Excerpt(DatabaseKeys.ToName(only.Bytes))}'" : "The command")
                 + $" would {verb} at least {bytes} bytes of values, but the limit per client is "
                 + $"{server.Settings.MaxOutputBytes} (firecloud.advanced.resp.max-output). "
-                + "Nothing was written. Use fewer keys or elements at a time."
+                + "Nothing was written. Use fewer keys or elements at a time, for example with COUNT."
         );
 
     /// <summary>

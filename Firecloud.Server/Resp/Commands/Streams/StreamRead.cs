@@ -26,7 +26,7 @@ internal sealed class StreamRead(StreamReadOptions options)
             -7,
             CommandFlags.Write,
             "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK]",
-            "Delivers up to 10,000 entries per stream to a consumer: new ones for `>`, or its pending ones after an ID.",
+            "Delivers entries to a consumer: new ones for `>`, or its pending ones after an ID.",
             " The CLAIM option is not supported. Use XAUTOCLAIM instead."
         ),
     ];
@@ -87,7 +87,7 @@ internal sealed class StreamRead(StreamReadOptions options)
             Summary = summary,
             Atomicity = CommandSpec.AtomicOverAllKeys,
             Differences =
-                "Each stream has an equal share of 16 MiB per call, and further entries remain for the next call. See [Blocking commands](redis-protocol.md#blocking-commands)."
+                "A call whose entries exceed [64 MiB](redis-protocol.md#collections) is refused, so read a larger backlog with COUNT. See [Blocking commands](redis-protocol.md#blocking-commands)."
                 + differences,
             Plan = call => new StreamRead(new(call)).Plan(call),
             RunsWhen = call => call.Session.Transaction is null && !call.IsInScript && new StreamReadOptions(call).MayBlock,
@@ -113,7 +113,7 @@ internal sealed class StreamRead(StreamReadOptions options)
             var source = options.Sources[index];
             var startsAtLast = source.IncludesLast && stream.Length > 0;
             positions[index] = source.After ?? (startsAtLast ? new(stream.LastEntryId.Value - 1) : stream.Metadata.LastId);
-            results[index] = NullIfEmpty(stream.GetAfter(positions[index], options.Count, options.MaxBytesPerStream));
+            results[index] = NullIfEmpty(stream.GetAfter(positions[index], options.Count, maxBytes: long.MaxValue));
         }
     }
 
@@ -138,17 +138,10 @@ internal sealed class StreamRead(StreamReadOptions options)
 
         void Deliver(int index, ConsumerGroup group)
         {
+            var delivery = new StreamDelivery(group, options, call.GetNowMs());
             results[index] = options.Sources[index].After is { } after
-                ? group.DeliverPending(options.Consumer, after, options.Count, call.GetNowMs(), options.MaxBytesPerStream)
-                : NullIfEmpty(
-                    group.DeliverNew(
-                        options.Consumer,
-                        options.Count,
-                        options.NeedsAck,
-                        call.GetNowMs(),
-                        options.MaxBytesPerStream
-                    )
-                );
+                ? delivery.DeliverPending(after)
+                : NullIfEmpty(delivery.DeliverNew());
             OnAttempt(call, group);
         }
     }

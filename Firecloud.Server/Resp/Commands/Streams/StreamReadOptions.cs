@@ -13,9 +13,6 @@ internal readonly record struct StreamSource(byte[] Key, StreamId? After, bool I
 /// <summary>The arguments of XREAD or XREADGROUP.</summary>
 internal sealed class StreamReadOptions
 {
-    // A response can be several times as large as its entries, and a delivery also reads the pending entries.
-    private const int SizeMargin = 4;
-
     public StreamReadOptions(CommandCall call)
     {
         var arguments = new StreamArguments(call, 1);
@@ -33,8 +30,6 @@ internal sealed class StreamReadOptions
         byte[][] keys = [.. Enumerable.Range(0, arguments.Remaining / 2).Select(_ => arguments.Read())];
         Sources = Array.ConvertAll(keys, key => ReadSource(arguments, key));
         Error = arguments.Error;
-        var maxBytes = Math.Min(call.Server.Settings.MaxOutputBytes, call.Server.Node.Limits.MaxTreeReadBytes);
-        MaxBytesPerStream = maxBytes / SizeMargin / Math.Max(1, keys.Length);
     }
 
     public string? Error { get; }
@@ -46,9 +41,6 @@ internal sealed class StreamReadOptions
     public byte[] Consumer { get; private set; } = [];
 
     public long Count { get; private set; } = long.MaxValue;
-
-    /// <summary>Gets the size at which a read ends early, so that a large backlog never makes the command fail.</summary>
-    public long MaxBytesPerStream { get; }
 
     public bool NeedsAck { get; private set; } = true;
 
