@@ -6,6 +6,7 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Master;
@@ -47,7 +48,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
             return;
         if (message is SnapshotRequest)
         {
-            _ = ReplyAsync(AskAsync(ActorNames.Replica, SnapshotTimeout), requester, full => full);
+            _ = ReplyAsync(AskAsync(ActorNames.Replica, SnapshotTimeout), requester, AdaptSnapshot);
             return;
         }
         if (!_statuses.TryGetValue(member, out var status) || status.Response.IsCompleted)
@@ -65,6 +66,15 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
         {
             var target = system.Provider.ResolveActorRef(member / actor);
             return RemoteActors.AskAsync(target, Codec.AnyCluster.Encode(message), frame => frame.ToArray(), timeout);
+        }
+
+        // The member has responded for the protocol version of this node, which can be newer than that of the backup.
+        Frame AdaptSnapshot(Frame response)
+        {
+            var version = PeerDirectory.For(system).GetVersion(requester);
+            if (version == VersionRange.Supported.Max || !node.Codec.TryDecode(response, out var reply))
+                return response;
+            return reply is SnapshotResponse snapshot ? node.Codec.Encode(snapshot.ForVersion(version)) : response;
         }
 
         // The member returns the full status to this node, so remove the parts that the original caller may not see.

@@ -3,6 +3,7 @@ using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
 using Firecloud.Common.Timing;
 using Firecloud.Protocol.Messages;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Replica;
@@ -47,6 +48,10 @@ internal sealed class TransferAuthorizer(
             Respond(new(IsDone: false));
         return true;
 
-        void Respond(SnapshotResponse response) => backup.Tell(getNode().Codec.Encode(response), ActorRefs.NoSender);
+        void Respond(SnapshotResponse response)
+        {
+            var version = PeerDirectory.For(system).GetVersion(backup);
+            backup.Tell(getNode().Codec.Encode(response.ForVersion(version)), ActorRefs.NoSender);
+        }
     }
 }

@@ -42,6 +42,7 @@ internal static class CommandsMarkdown
         ## Before you start
         - **Atomicity.** A command with several keys, such as MSET or RENAME, and a transaction (MULTI, EXEC, WATCH) are atomic over all of their
           keys. They can use at most 8,192 keys and, by default, write at most 16 MiB. See [Transactions](redis-protocol.md#transactions).
+          MGET, MSET, DEL and similar commands accept [up to 131,072 keys](redis-protocol.md#commands-with-many-keys).
         - **Pipelining.** The commands of a connection take effect in the order sent. See [Pipelines](redis-protocol.md#pipelines).
         - **Errors.** After an `UNKNOWN` or `PARTIAL` error, or if the connection is lost before the response arrives, the command may have been
           applied. See [Handling an unknown outcome](../concepts/guarantees.md#handling-an-unknown-outcome).

@@ -57,4 +57,14 @@ internal sealed record SnapshotResponse(bool IsDone)
 
     /// <summary>Gets the last key that the records cover, or null if they cover the whole interval.</summary>
     public Key? Last { get; init; }
+
+    /// <summary>
+    /// Returns the response for a backup of the given protocol version. One that cannot decode a wide commit would save half of
+    /// that transaction, so the response reports a lost snapshot, which makes it take another one.
+    /// </summary>
+    public SnapshotResponse ForVersion(byte version) =>
+        version < CommitRecord.WideVersion && Records.Any(HasWideCommit) ? new(IsDone: false) : this;
+
+    private static bool HasWideCommit(KeyedRecord record) =>
+        TransactionKeys.IsSlot(record.Key.Span) && CommitRecord.IsWide(record.Stored.Record.Value);
 }

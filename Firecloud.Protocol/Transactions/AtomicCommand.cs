@@ -45,6 +45,12 @@ internal class AtomicCommand
     /// </summary>
     public bool IsDirect { get; set; }
 
+    /// <summary>
+    /// Gets or sets a value indicating whether the command may declare and write up to <see cref="CommitRecord.MaxWideKeys"/>
+    /// keys instead of <see cref="Transaction.MaxKeys"/>.
+    /// </summary>
+    public bool IsWide { get; set; }
+
     /// <summary>Gets or sets the estimated size of the values that the command reads or writes, in bytes.</summary>
     public long Bytes { get; set; }
 

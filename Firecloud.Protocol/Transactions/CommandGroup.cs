@@ -54,6 +54,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     private int _maxCommands = MaxCommands;
     private HashSet<Key>? _absentPages;
     private bool _hasTimedOut;
+    private bool _hasScripts;
 
     // The state of the current transaction.
     private readonly List<(Pipeline Pipeline, AtomicCommand Command)> _batch = [];
@@ -104,14 +105,18 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         return current;
     }
 
-    /// <summary>Gets a value indicating whether the group has a script, whose evaluation can outlast the lock timeout.</summary>
+    /// <summary>Gets a value indicating whether a script or a wide command of the group can outlast its lock timeout.</summary>
     public bool NeedsRenewals { get; private set; }
 
     /// <summary>Adds a pipeline to a group that has not started.</summary>
     public void Add(Pipeline pipeline)
     {
         _pipelines.Add(pipeline);
-        NeedsRenewals = NeedsRenewals || pipeline.Commands.Any(command => command.MayUseAnyKey);
+        foreach (var command in pipeline.Commands)
+        {
+            _hasScripts |= command.MayUseAnyKey;
+            NeedsRenewals |= command.MayUseAnyKey || command.IsWide;
+        }
     }
 
     /// <summary>
@@ -147,7 +152,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                     yield return phase;
             }
             if (_result is { Kind: ResultKind.Done })
-                Workspace.RememberKeys(hasScripts: NeedsRenewals);
+                Workspace.RememberKeys(_hasScripts);
             _batch[0].Pipeline.ChargeReads(0);
             if (_mustRunAlone)
                 _maxCommands = 1;
@@ -199,6 +204,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         if (pipeline.CompletedCount < commands.Count && pipeline is { IsDeferred: false, IsSplit: false, WriteToFence: null })
         {
             var maxWaitMs = (pipeline.SpansCells ? TimeoutsAcrossCells : 1L) * timeoutMs;
+            // Wide commands take turns, and each turn can outlast the normal timeout.
+            if (commands[pipeline.CompletedCount] is { IsWide: true } wide)
+                maxWaitMs += (long)timeoutMs * (wide.Keys.Count / KeysPerTimeout);
             if (context.NowMs < Math.Max(pipeline.SubmittedMs, ProgressMs) + maxWaitMs)
                 return false;
             for (; pipeline.CompletedCount < commands.Count; pipeline.CompletedCount++)
@@ -254,7 +262,11 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             MayLockReads = first.MayLock,
             ContendedTimeoutMs = _batch.Exists(entry => entry.Command.MayUseAnyKey) ? TimeoutsOfContendedScript * timeoutMs : 0,
             MaxAttempts = _batch.Exists(entry => entry.Pipeline.MaySplit) ? MaxAttemptsAcrossCells : int.MaxValue,
+            IsWide = _batch[0].Command.IsWide && keys.Length > Transaction.MaxKeys,
         };
+        // The owner's cache cannot be expected to keep the locks of a wide transaction.
+        if (transaction.IsWide)
+            transaction.PreferredMode = CommitMode.ReplicatedLocks;
         // An attempt to use the log would read all previous values, only to find that the commit is too large.
         if (_batch[0].Command.Bytes >= SizeLimits.LargeWriteBytes && Array.TrueForAll(keys, key => key.MayWrite))
             transaction.PreferredMode = CommitMode.ReplicatedLocks;
@@ -324,6 +336,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         // Publish the Pub/Sub messages before unlocking, so that later transactions on these keys cannot publish first.
         if (_result is { Kind: not ResultKind.Refused } && Publishers.Any())
             yield return Phase.Publication;
+        // Removing the locks of a wide transaction takes so long that the client's next command could time out behind them.
+        for (; hasPhase && transaction.IsWide; hasPhase = phases.MoveNext())
+            yield return phases.Current;
         if (hasPhase)
             finish(phases);
     }

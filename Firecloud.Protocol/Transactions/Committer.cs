@@ -19,6 +19,9 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
     // the limit keeps half of the gateway's send window free for them.
     private const int MaxFinishBytes = 1 << 20;
 
+    // Every request of that phase counts with at least this size, which limits their number.
+    private const int MinFinishBytes = (MaxFinishBytes / Phase.MaxRequests) - Batching.ItemOverheadBytes;
+
     private bool _freesSpace;
 
     /// <summary>Gets or sets a value indicating whether the locks must still be held when the result is available.</summary>
@@ -158,6 +161,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         var record = part == leader ? part.Proposal : part.Proposal with { Leader = (leader.Lock!.Id, leader.Lock.SlotVersion) };
         var (slot, operation) = CreateSlotWrite(part, record);
         part.ProposalBytes = operation.Value!.Length;
+        attempt.CheckWriteCount(writes.Length);
         if (Validate(writes, part.ProposalBytes) is { } error)
             attempt.Abort(OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written."));
         return (slot, operation);
@@ -286,7 +290,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         if (requests.Count == 0)
             yield break;
         var endMs = context.NowMs + timeoutMs;
-        foreach (var step in Batching.Split(requests, MaxFinishBytes, request => request.Operation.PayloadBytes))
+        foreach (var step in Batching.Split(requests, MaxFinishBytes, GetFinishBytes))
         {
             var finish = new Phase(step, endMs - context.NowMs) { IsUrgent = true };
             yield return finish;
@@ -305,9 +309,14 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         }
     }
 
+    private static int GetFinishBytes((Key Key, Operation Operation) request) =>
+        Math.Max(request.Operation.PayloadBytes, MinFinishBytes);
+
     // A finished commit is no longer needed. A large one must not stay in its slot, where a new owner or a repair would read it.
+    // A wide one must not outlast a rollback.
     private bool HoldsLargeCommit(TransactionPart part) =>
-        part is { Outcome: ResultKind.Done, ReusesSlot: true } && part.ProposalBytes > context.Limits.MaxLoggedBytes;
+        part is { Outcome: ResultKind.Done, ReusesSlot: true }
+        && (part.ProposalBytes > context.Limits.MaxLoggedBytes || part.Proposal!.Writes.Count > CommitRecord.MaxKeys);
 
     private string DescribeCell(string preposition, Key key) =>
         context.MultiCellMap is { } map ? $"{preposition} cell {map.Locate(key).Cell}" : "";

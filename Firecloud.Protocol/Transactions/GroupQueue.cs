@@ -24,6 +24,9 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
     // A shorter wait is normal for a busy key, whose direct writes need not join the queue.
     private const int MinDelayMs = 20;
 
+    // An idle queue frees its tables if a wide command has made them larger than this.
+    private const int MaxIdleCapacity = 4 * Transaction.MaxKeys;
+
     private readonly List<Entry> _large = []; // The unblocked large groups, in the order of their turns.
     private readonly Dictionary<(Key Key, UInt128 Cells), Entry> _lastByKey = [];
     private readonly Dictionary<CommandGroup, Entry> _running = [];
@@ -106,6 +109,11 @@ internal sealed class GroupQueue(TransactionContext context, int timeoutMs, int 
             _lastByKey.Remove((key, entry.Cells), out var last);
             if (last is not null && last != entry)
                 _lastByKey[(key, entry.Cells)] = last;
+        }
+        if (_running.Count == 0 && _lastByKey.Capacity > MaxIdleCapacity)
+        {
+            _lastByKey.TrimExcess();
+            _keys.TrimExcess();
         }
         List<CommandGroup> ready = [];
         if (entry.Keys.Count > MaxSmallKeys)

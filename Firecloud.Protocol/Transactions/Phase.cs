@@ -12,6 +12,11 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="timeoutMs">The timeout of each operation, in milliseconds. A value below 1 counts as 1.</param>
 internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> requests, long timeoutMs)
 {
+    /// <summary>
+    /// The number of requests at which a step is divided into several phases, because a gateway limits its pending requests.
+    /// </summary>
+    public const int MaxRequests = 4096;
+
     /// <summary>The phase in which the host must compute a transaction's writes instead of sending requests.</summary>
     public static readonly Phase Evaluation = new([], 0);
 

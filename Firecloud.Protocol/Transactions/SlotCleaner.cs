@@ -29,10 +29,12 @@ internal static class SlotCleaner
         if (CommitRecord.Decode(read.Results[0].Value) is { Leader: null, Writes: [_, ..] } commit)
         {
             var id = new TransactionId(TransactionKeys.GetSlotName(slot), commit.Attempt);
-            var finish = Phase.CreateFinish(id, [], commit, TimeoutMs);
-            yield return finish;
-            if (!finish.IsDone)
+            foreach (var writes in commit.Writes.Chunk(Phase.MaxRequests))
             {
+                var finish = Phase.CreateFinish(id, [], commit with { Writes = writes }, TimeoutMs);
+                yield return finish;
+                if (finish.IsDone)
+                    continue;
                 // A node may refuse to apply a write, for example an oversized one. Read such keys instead, because a get waits
                 // until the key is unlocked. BadRequest counts as success, because an invalid key cannot be locked.
                 var unfinished = finish.Requests.Where((_, i) => finish.Results[i].Kind != ResultKind.Done);

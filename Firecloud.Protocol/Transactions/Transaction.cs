@@ -17,7 +17,7 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="priority">The result of <see cref="TransactionContext.CreatePriority"/>.</param>
 internal sealed class Transaction(TransactionContext context, TransactionKey[] keys, int timeoutMs, long priority)
 {
-    /// <summary>The maximum number of keys that a transaction declares, and of keys that it writes.</summary>
+    /// <summary>The maximum number of keys that a transaction declares and writes, unless it <see cref="IsWide"/>.</summary>
     public const int MaxKeys = CommitRecord.MaxKeys;
 
     // The time reserved for a fast commit. No commit starts with less time left, because its outcome could be unknown.
@@ -83,6 +83,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// </summary>
     public int ContendedTimeoutMs { get; init; }
 
+    /// <summary>Gets a value indicating whether the limit for the keys is <see cref="CommitRecord.MaxWideKeys"/>.</summary>
+    public bool IsWide { get; init; }
+
     /// <summary>Gets the number of attempts that have started.</summary>
     public int Attempts { get; private set; }
 
@@ -110,12 +113,12 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     private int CommitReserveMs => Math.Min(_timeoutMs / 4, Math.Max(FastCommitReserveMs, 2 * context.WriteMs));
 
     /// <summary>Returns a refusal if a transaction has too many keys, or null if the count is within the limit.</summary>
-    public static OperationResult? ValidateKeyCount(int count) =>
-        count <= MaxKeys
+    public static OperationResult? ValidateKeyCount(int count, int maxKeys = MaxKeys) =>
+        count <= maxKeys
             ? null
             : OperationResult.Refused(
                 RefusalCode.BadRequest,
-                $"The transaction has {count} keys, but the limit is {MaxKeys}. Nothing was written. Split it into smaller ones."
+                $"The transaction has {count} keys, but the limit is {maxKeys}. Nothing was written. Split it into smaller ones."
             );
 
     /// <summary>Returns a refusal if a transaction reads too many ranges, or null if the count is within the limit.</summary>
@@ -161,7 +164,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// </summary>
     public IEnumerable<Phase> Run()
     {
-        Result = ValidateKeyCount(keys.Length) ?? ValidateRangeCount(Ranges.Count);
+        Result = ValidateKeyCount(keys.Length, IsWide ? CommitRecord.MaxWideKeys : MaxKeys) ?? ValidateRangeCount(Ranges.Count);
+        if (IsWide)
+            Result ??= ValidateWriteCount(keys.Count(key => key.MayWrite));
         while (TryContinue() && Attempts < MaxAttempts)
         {
             IsReadOnly = !Keys.Exists(key => key.MayWrite);
@@ -180,6 +185,16 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
                 PrepareRetry();
         }
     }
+
+    // A member that mistook a wide commit for an abort would remove its locks without the writes.
+    internal OperationResult? ValidateWriteCount(int count) =>
+        count <= MaxKeys || context.AllowsWideCommits()
+            ? null
+            : OperationResult.Refused(
+                RefusalCode.BadRequest,
+                $"The transaction writes {count} keys, but the limit is {MaxKeys} while a member runs an older version. "
+                    + "Nothing was written. Split it into smaller ones, or complete the upgrade."
+            );
 
     // Drops the keys that the failed attempt added, because they may be derived from stale values. They are kept if the attempt
     // was merely too large for the log. The key whose lock blocked the attempt is always kept, so that the retry waits for it.

@@ -17,9 +17,6 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     // The lock timeout grows by 1 ms per this many keys, because a large transaction holds its locks longer.
     private const int KeysPerTimeoutMs = 4;
 
-    // Larger reads and checks are divided into several phases, because a gateway limits the number of its pending requests.
-    private const int MaxKeysPerPhase = 4096;
-
     private const int MaxOptimisticRangeReads = 2;
 
     private State _state = State.Acquiring;
@@ -133,6 +130,13 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     }
 
     public void Reacquire() => Become(State.Acquiring);
+
+    /// <summary>Ends the transaction if the members may not receive a commit with this many writes.</summary>
+    public void CheckWriteCount(int count)
+    {
+        if (transaction.ValidateWriteCount(count) is { } refusal)
+            Abort(refusal);
+    }
 
     public void BeginCommit() => Become(State.Committing);
 
@@ -362,7 +366,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         var holdsLock = Keys.Exists(key => key.MayBeLocked);
         var all = Keys.ToArray();
         var unread = Array.FindAll(all, key => !key.IsAcquired);
-        for (var first = 0; first < unread.Length && !HasFailed; first += MaxKeysPerPhase)
+        for (var first = 0; first < unread.Length && !HasFailed; first += Phase.MaxRequests)
         {
             var locks = Parts.Exists(part => part.Lock is not null);
             var keys = GetPhaseKeys(unread, first);
@@ -434,7 +438,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     // checked too, because an unconditional write can overwrite a lock.
     private IEnumerable<Phase> Check(TransactionKey[] all, bool isEvaluated = false)
     {
-        for (var first = 0; first < all.Length && !HasFailed; first += MaxKeysPerPhase)
+        for (var first = 0; first < all.Length && !HasFailed; first += Phase.MaxRequests)
         {
             var keys = GetPhaseKeys(all, first);
             var requests = Array.ConvertAll(keys, key =>
@@ -447,7 +451,7 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
     }
 
     private static TransactionKey[] GetPhaseKeys(TransactionKey[] keys, int first) =>
-        keys.Length <= MaxKeysPerPhase ? keys : keys[first..Math.Min(first + MaxKeysPerPhase, keys.Length)];
+        keys.Length <= Phase.MaxRequests ? keys : keys[first..Math.Min(first + Phase.MaxRequests, keys.Length)];
 
     private Phase CreateRead(TransactionKey[] toRead, long waitPriority, bool isUrgent)
     {

@@ -63,6 +63,9 @@ internal sealed class TransactionContext(
     /// <summary>Gets a function that returns the known budget for <see cref="ReserveTier.Growth"/>.</summary>
     public Func<long> GetGrowthBudgetBytes { get; init; } = () => long.MaxValue;
 
+    /// <summary>Gets a function that returns true if all members support <see cref="CommitRecord.WideVersion"/>.</summary>
+    public Func<bool> AllowsWideCommits { get; init; } = () => false;
+
     public long NowMs => getNowMs();
 
     public SizeLimits Limits => getLimits();

@@ -36,6 +36,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private bool _hasUsedGuessCache;
     private int _lastKeylessPart = TransactionPart.Whole;
     private int _part;
+    private bool _isWide; // The current command is wide.
     private long _wallMs;
     private long _clockUncertaintyMs;
     private long _readBytes;
@@ -331,6 +332,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     internal void BeginCommand(AtomicCommand command)
     {
         _part = command.Part;
+        _isWide = command.IsWide;
         CrossesParts = false;
         TreeFailure = null;
         _savepoint.Clear();
@@ -406,9 +408,10 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private string? ValidateSize()
     {
         const string Remedy = "Use fewer keys in each transaction.";
-        return _writeCount > Transaction.MaxKeys
-                ? $"The transaction writes more than the limit of {Transaction.MaxKeys} keys. {Remedy}"
-            : _entries.Count > MaxKeys ? $"The transaction uses more than the limit of {MaxKeys} keys. {Remedy}"
+        var maxWrites = _isWide ? CommitRecord.MaxWideKeys : Transaction.MaxKeys;
+        var maxKeys = Math.Max(MaxKeys, maxWrites);
+        return _writeCount > maxWrites ? $"The transaction writes more than the limit of {maxWrites} keys. {Remedy}"
+            : _entries.Count > maxKeys ? $"The transaction uses more than the limit of {maxKeys} keys. {Remedy}"
             : _ranges?.Count > RangeRequest.MaxIntervals
                 ? $"The transaction lists more than the limit of {RangeRequest.MaxIntervals} ranges."
             : _limits.ValidateCommit(_commitBytes);

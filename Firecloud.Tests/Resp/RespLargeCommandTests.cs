@@ -106,7 +106,7 @@ public sealed class RespLargeCommandTests
     [Fact]
     public async Task Tracking_does_not_invalidate_the_keys_of_a_rejected_command()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 16 MiB", 1);
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("HELLO", "3");
         Assert.Equal("+OK", await client.ExecuteAsync("CLIENT", "TRACKING", "ON", "BCAST"));

@@ -18,18 +18,19 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Server_limits_the_keys_per_command_but_not_the_length_of_a_pipeline()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("max-pipeline = 8", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("max-pipeline = 8\nmemory = 16 MiB", 2, 1);
         await using var client = await cluster.ConnectAsync();
         var responses = await client.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "SET", $"k{i}", $"{i}" })]);
         Assert.All(responses, a => Assert.Equal("+OK", a));
         var read = await client.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "GET", $"k{i}" })]);
         Assert.Equal(Enumerable.Range(0, 500).Select(i => $"\"{i}\""), read);
         Assert.Equal(
-            "-ERR MGET was called with 8193 keys, but the limit is 8192. Split it into several commands.",
+            "-ERR MGET was called with 8193 keys, but the limit is 8192 (one per 2048 bytes of firecloud.resp.memory). "
+                + "Split it into several commands.",
             await client.ExecuteAsync(["MGET", .. Enumerable.Range(0, 8193).Select(i => $"k{i}")])
         );
         Assert.Equal(":8193", await client.ExecuteAsync(["EXISTS", .. Enumerable.Repeat("k0", 8193)]));
-        foreach (var count in (int[])[8193, 32_768])
+        foreach (var count in (int[])[8193, 32_768, 300_000])
         {
             var response = await client.ExecuteAsync(["DEL", .. Enumerable.Range(0, count).Select(i => $"k{i}")]);
             Assert.Matches("^-ERR DEL .* the limit is .*'firecloud delete-prefix'", response);

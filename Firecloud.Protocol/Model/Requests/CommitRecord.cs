@@ -8,8 +8,14 @@ namespace Firecloud.Protocol.Model;
 /// <param name="Writes">The new states of the written keys.</param>
 internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrite> Writes)
 {
-    /// <summary>The maximum number of written keys.</summary>
+    /// <summary>The maximum number of written keys that every supported protocol version can decode.</summary>
     public const int MaxKeys = 8192;
+
+    /// <summary>The maximum number of written keys of a wide commit, which is one with more than <see cref="MaxKeys"/>.</summary>
+    public const int MaxWideKeys = 16 * MaxKeys;
+
+    /// <summary>The first protocol version that decodes a wide commit. An earlier one mistakes it for an abort.</summary>
+    public const byte WideVersion = 12;
 
     /// <summary>The maximum number of read keys in a commit through the log.</summary>
     public const int MaxReads = 4 * MaxKeys;
@@ -55,7 +61,24 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
         slotValue is not (null or [NoCommit] or [OnlyDeletes or (OnlyDeletes | PreparedFlag), ..]);
 
     /// <summary>Returns an upper bound for the number of keys in a commit slot's value, without decoding it.</summary>
-    public static int GetMaxKeyCount(byte[]? slotValue) => Math.Min((slotValue?.Length ?? 0) / MinReadBytes, MaxKeys + MaxReads);
+    public static int GetMaxKeyCount(byte[]? slotValue) =>
+        Math.Min((slotValue?.Length ?? 0) / MinReadBytes, (IsWide(slotValue) ? MaxWideKeys : MaxKeys) + MaxReads);
+
+    /// <summary>Returns true if a commit slot's value announces more than <see cref="MaxKeys"/> writes.</summary>
+    public static bool IsWide(byte[]? slotValue)
+    {
+        if (slotValue is not { Length: > MaxKeys * MinWriteBytes } || !HasWrites(slotValue[0]))
+            return false;
+        try
+        {
+            var reader = new ByteReader(slotValue.AsSpan(1), Votes.MaxMembers, 0);
+            return ReadHeader(ref reader, isPrepared: !IsCommit(slotValue)).WriteCount > MaxKeys;
+        }
+        catch (MalformedBytesException)
+        {
+            return false;
+        }
+    }
 
     /// <summary>Returns an error if the commit stores a value above the size limit, or null if it does not.</summary>
     public string? ValidateValues(SizeLimits limits) => limits.ValidateValue(Writes.Max(write => write.Value?.Length) ?? 0);
@@ -68,19 +91,13 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// <returns>The commit, which may be only prepared, or null if the slot holds none.</returns>
     public static CommitRecord? Decode(byte[]? slotValue)
     {
-        if (slotValue is not [var kindByte, ..] || (kindByte & ~PreparedFlag) is not (OnlyDeletes or WithValues))
+        if (slotValue is not [var kindByte, ..] || !HasWrites(kindByte))
             return null;
         try
         {
             var reader = new ByteReader(slotValue.AsSpan(1), Votes.MaxMembers, 0);
-            var attempt = reader.ReadVarint();
-            if (reader.ReadOptionalBytes() is not null) // Skip the reserved field.
-                reader.ReadFixed64();
-            (TransactionId, RecordVersion)? leader = IsCommit(slotValue)
-                ? null
-                : (TransactionId.Read(ref reader), reader.ReadVersion());
-            var count = reader.ReadCount(MinWriteBytes);
-            if (count > MaxKeys)
+            var (attempt, leader, count) = ReadHeader(ref reader, isPrepared: !IsCommit(slotValue));
+            if (count > MaxWideKeys)
                 return null;
             var writes = new TransactionWrite[count];
             for (var i = 0; i < writes.Length; i++)
@@ -158,5 +175,19 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
         if (SettledReadCount > 0)
             writer.WriteVarint((ulong)SettledReadCount);
         return writer.ToArray();
+    }
+
+    private static bool HasWrites(byte kindByte) => (kindByte & ~PreparedFlag) is OnlyDeletes or WithValues;
+
+    private static (ulong Attempt, (TransactionId, RecordVersion)? Leader, int WriteCount) ReadHeader(
+        ref ByteReader reader,
+        bool isPrepared
+    )
+    {
+        var attempt = reader.ReadVarint();
+        if (reader.ReadOptionalBytes() is not null) // Skip the reserved field.
+            reader.ReadFixed64();
+        (TransactionId, RecordVersion)? leader = isPrepared ? (TransactionId.Read(ref reader), reader.ReadVersion()) : null;
+        return (attempt, leader, reader.ReadCount(MinWriteBytes));
     }
 }

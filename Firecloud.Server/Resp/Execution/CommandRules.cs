@@ -1,6 +1,5 @@
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
 
@@ -16,8 +15,8 @@ internal static class CommandRules
     public const int MaxOptionBytes = RespParser.MaxLineLength;
 
     /// <summary>
-    /// The maximum number of arguments in a command, including its name. The limit bounds how long one command can occupy a
-    /// thread without yielding. An inline command is too short to exceed it.
+    /// The maximum number of arguments in a command that cannot be wide, including its name. The limit bounds how long one
+    /// command can occupy a thread without yielding. An inline command is too short to exceed it.
     /// </summary>
     public const int MaxArguments = 32 * 1024;
 
@@ -27,8 +26,9 @@ internal static class CommandRules
     public static string? ValidateSize(CommandSpec? spec, long count, long bytes)
     {
         var subject = spec?.Name ?? "An unknown command";
-        if (count > MaxArguments)
-            return $"ERR {subject} was called with {count} arguments, but the limit is {MaxArguments}. {GetRemedy(spec)}";
+        var maxCount = spec is { MayBeWide: true } ? KeyLimits.MaxWideArguments : MaxArguments;
+        if (count > maxCount)
+            return $"ERR {subject} was called with {count} arguments, but the limit is {maxCount}. {KeyLimits.GetRemedy(spec)}";
         return bytes > MaxOptionBytes && (spec is null || HasOnlyOptions(spec))
             ? $"ERR {subject} was called with an argument of {bytes} bytes, but the limit is {MaxOptionBytes}. Use a shorter argument."
             : null;
@@ -58,16 +58,7 @@ internal static class CommandRules
             && !(call.Server.Settings.Scripts.IsEnabled && call.Session.User!.MayRunScripts)
         )
             return $"NOPERM User {call.Session.User!.Name} has no permissions to run the '{spec.LowerName}' command. Scripts need firecloud.resp.scripts.enabled and a user without /no-scripts.";
-        if (GetDatabaseError(call) is { } wrongDatabase)
-            return wrongDatabase;
-        // Scripts are exempt from this check, because they report too many keys with a different error.
-        var hasMovableKeys = spec.Keys is { CountAt: > 0 } or { FindInOptions: not null } && !spec.RunsScript;
-        if (call.Count <= Transaction.MaxKeys || (spec.Keys.Last >= 0 && !hasMovableKeys))
-            return null;
-        var keyCount = spec.Keys.GetKeys(call.Arguments).Distinct(BytesComparer.Instance).Count();
-        return keyCount > Transaction.MaxKeys
-            ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {Transaction.MaxKeys}. {GetRemedy(spec)}"
-            : null;
+        return GetDatabaseError(call) ?? KeyLimits.Validate(call);
     }
 
     /// <summary>Returns true if a command remains available during an outage, because logins and diagnoses need it.</summary>
@@ -82,11 +73,6 @@ internal static class CommandRules
                 or "SENTINEL"
                 or "FIRECLOUD.STATUS"
                 or "FIRECLOUD.NODES";
-
-    private static string GetRemedy(CommandSpec? spec) =>
-        spec?.Name is "DEL" or "UNLINK"
-            ? "Split it into several commands, or run 'firecloud delete-prefix' to delete all keys with a prefix."
-            : "Split it into several commands.";
 
     // Refuses key access after a failed SELECT, because some clients ignore that error and would use the wrong database.
     private static string? GetDatabaseError(CommandCall call) =>

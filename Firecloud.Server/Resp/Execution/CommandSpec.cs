@@ -203,6 +203,9 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// </summary>
     public bool IgnoresValues { get; init; }
 
+    /// <summary>True if the command may exceed the key limit of a transaction outside MULTI and scripts.</summary>
+    public bool MayBeWide { get; init; }
+
     /// <summary>
     /// True if the command reads or compares key versions. Uncommitted values have no version, so the command never joins a
     /// transaction, and its operations are sent directly to the shard owners.

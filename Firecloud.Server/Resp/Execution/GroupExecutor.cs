@@ -10,6 +10,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Management;
 
 namespace Firecloud.Server.Resp.Execution;
 
@@ -35,6 +36,7 @@ internal sealed class GroupExecutor(ServerContext server)
         Pages = new ClockCache<PageAddress, TreeNode>(server.Node.Settings.Memory.PageBytes),
         Guesses = new(new ClockCache<Key, Record>(server.Node.Settings.Memory.GuessBytes)),
         GetGrowthBudgetBytes = () => server.Node.CellSpace.GrowthBudgetBytes,
+        AllowsWideCommits = () => PeerDirectory.For(server.Node.System).DoMembersSupport(CommitRecord.WideVersion),
     };
 
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
@@ -153,12 +155,12 @@ internal sealed class GroupExecutor(ServerContext server)
         return true;
     }
 
-    // A transaction that removes its locks before it has a result is about to start another attempt.
     private static Flow GetFlow(CommandGroup group, Phase phase, Flow shared) =>
         phase.Requests is [(_, { Kind: OperationKind.Finish }), ..]
-            ? shared.For(GroupClients.Aborted)
+            ? GetFinishFlow(group, shared)
             : shared.For(new GroupClients(group.GetCurrentPipelines(), phase.IsCommit));
 
+    // A transaction that removes its locks before it has a result is about to start another attempt.
     private static Flow GetFinishFlow(CommandGroup group, Flow shared) =>
         shared.For(group.IsAborted ? GroupClients.Aborted : new GroupClients(group.GetCurrentPipelines(), isCommit: false));
 

@@ -31,6 +31,7 @@ internal sealed class PlannedCommand : StoreCommand
         Bytes = call.Message?.Message.Size ?? 0;
         for (var request = call.FirstRequest; request is not null; request = request.Next)
             Declare(call.GetUse(request) with { Scope = CommandScopes.Get(call, request) }, request.Operation.Value?.Length ?? 0);
+        IsWide = call.Spec.MayBeWide && Keys.Count > Transaction.MaxKeys;
     }
 
     /// <summary>

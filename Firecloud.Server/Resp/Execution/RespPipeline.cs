@@ -24,6 +24,7 @@ internal sealed class RespPipeline : Pipeline
     private Workspace? _workspace;
     private long _readBytes;
     private long _writtenBytes;
+    private long _wideKeyBytes; // The memory of a wide transaction's keys.
     private long _chargedBytes;
 
     /// <param name="client">The connection, which must not use its state until <see cref="RunAsync"/> has completed.</param>
@@ -105,6 +106,8 @@ internal sealed class RespPipeline : Pipeline
                 ChangeWorkspace(workspace);
             _evaluated.Add(command);
             command.Number = workspace.CommandNumber;
+            if (command.IsWide)
+                _wideKeyBytes = (long)workspace.KeyCount * KeyLimits.TransactionBytesPerKey;
             Retain(command, 0, 0);
             if (Client.Account.Flow.IsClosed)
                 throw new OperationCanceledException();
@@ -222,6 +225,7 @@ internal sealed class RespPipeline : Pipeline
         _evaluated.Clear();
         _workspace = workspace;
         _writtenBytes = 0;
+        _wideKeyBytes = 0;
     }
 
     // Client-side caching (CLIENT TRACKING) recognizes the client's own writes by their versions.
@@ -253,6 +257,6 @@ internal sealed class RespPipeline : Pipeline
     private bool UpdateCharge() =>
         Client.Account.SetUsage(
             ref _chargedBytes,
-            Math.Max(0, _readBytes - Client.Batch.Bytes) + Math.Min(_writtenBytes, _workspace?.WrittenBytes ?? 0)
+            Math.Max(0, _readBytes - Client.Batch.Bytes) + Math.Min(_writtenBytes, _workspace?.WrittenBytes ?? 0) + _wideKeyBytes
         );
 }

@@ -1,4 +1,6 @@
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Tests.Collections;
 using Firecloud.TestSupport.Data;
@@ -16,12 +18,16 @@ public sealed class LargeTransactionTests
     private readonly TransactionContext _context;
     private Func<Operation, Outcome> _getOutcome = _ => Outcome.Applied;
     private long _nowMs;
+    private bool _allowsWideCommits = true;
 
     public LargeTransactionTests()
     {
         var slotName = UInt128.Zero;
         var limits = new SizeLimits(100, ValueBytes) { MaxCommitBytes = 16 << 20 };
-        _context = new TransactionContext(() => _nowMs, () => ++slotName, () => limits, () => Make.Map(4));
+        _context = new TransactionContext(() => _nowMs, () => ++slotName, () => limits, () => Make.Map(4))
+        {
+            AllowsWideCommits = () => _allowsWideCommits,
+        };
     }
 
     private IEnumerable<Operation> Operations => _phases.Select(phase => phase.Requests[0].Operation);
@@ -175,6 +181,91 @@ public sealed class LargeTransactionTests
 
         Assert.Equal(256, workspace.KeyCount);
     }
+
+    [Fact]
+    public void Wide_commit_is_finished_in_phases_that_a_gateway_accepts_and_is_removed_from_its_slot()
+    {
+        var transaction = CreateWide();
+
+        Run(transaction, () => Write(transaction, 1));
+
+        Assert.Equal(OperationResult.Applied, transaction.Result);
+        var commit = Assert.Single(Operations, operation => CommitRecord.IsWide(operation.Value));
+        Assert.Equal(Transaction.MaxKeys + 1, CommitRecord.Decode(commit.Value)?.Writes.Count);
+        Assert.Equal([4096, 4096, 1], CountFinishRequests());
+        Assert.Equal(CommitRecord.Empty, Operations.Last().Value);
+    }
+
+    [Fact]
+    public void Wide_transaction_is_refused_before_it_locks_a_key_while_a_member_is_older()
+    {
+        var transaction = CreateWide();
+        _allowsWideCommits = false;
+
+        Run(transaction, () => Write(transaction, 1));
+
+        Assert.Matches("writes 8193 keys, but the limit is 8192 while a member runs an older", transaction.Result?.Message);
+        Assert.Empty(_phases);
+    }
+
+    [Fact]
+    public void Wide_commit_is_not_sent_if_an_older_member_appears_during_the_attempt()
+    {
+        var transaction = CreateWide();
+
+        Run(transaction, () =>
+        {
+            Write(transaction, 1);
+            _allowsWideCommits = false;
+        });
+
+        Assert.Equal(RefusalCode.BadRequest, transaction.Result?.Reason);
+        Assert.DoesNotContain(Operations, operation => CommitRecord.IsWide(operation.Value));
+    }
+
+    [Fact]
+    public void Snapshot_with_a_wide_commit_is_withheld_from_an_older_backup()
+    {
+        const byte Older = CommitRecord.WideVersion - 1;
+        var (narrow, wide) = (Create(Transaction.MaxKeys), Create(Transaction.MaxKeys + 1));
+
+        Assert.Same(narrow, narrow.ForVersion(Older));
+        Assert.Same(wide, wide.ForVersion(CommitRecord.WideVersion));
+        Assert.Equal((false, 0), (wide.ForVersion(Older).IsDone, wide.ForVersion(Older).Records.Count));
+
+        static SnapshotResponse Create(int writes) =>
+            new(IsDone: true) { Records = [new(TransactionKeys.ForSlot(1), new(new() { Value = EncodeCommit(writes) }, false))] };
+    }
+
+    [Fact]
+    public void SlotCleaner_finishes_a_wide_commit_in_phases_that_a_gateway_accepts()
+    {
+        var slot = OperationResult.Applied with { Value = EncodeCommit(Transaction.MaxKeys + 1) };
+
+        foreach (var phase in SlotCleaner.Delete(TransactionKeys.ForSlot(1), slot.Version, Rules.Protocol))
+        {
+            _phases.Add(phase);
+            phase.Results = [.. phase.Requests.Select(_ => slot)];
+        }
+
+        Assert.Equal([4096, 4096, 1], CountFinishRequests());
+    }
+
+    private static byte[] EncodeCommit(int writes) =>
+        new CommitRecord(
+            1,
+            [.. Enumerable.Range(0, writes).Select(i => new TransactionWrite(new Key($"key{i}"), default, [1], default, 0, 0))]
+        ).Encode();
+
+    private IEnumerable<int> CountFinishRequests() =>
+        _phases.Where(phase => phase.Requests[0].Operation.Kind == OperationKind.Finish).Select(phase => phase.Requests.Count);
+
+    private Transaction CreateWide() =>
+        new(_context, [.. Create(Transaction.MaxKeys + 1).Keys], TimeoutMs, priority: 1)
+        {
+            IsWide = true,
+            PreferredMode = CommitMode.ReplicatedLocks,
+        };
 
     private static void Write(Transaction transaction, int bytes) =>
         transaction.Keys.ForEach(key => key.Run(Operation.Put(new byte[bytes]), ValueBytes));

@@ -29,6 +29,7 @@ internal static class KeyCommands
             Summary = "Deletes the given keys and returns the number of keys that existed.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
             IgnoresValues = true,
+            MayBeWide = true,
             Plan = Delete,
         },
         new("UNLINK", -2, Write | Fast)
@@ -40,6 +41,7 @@ internal static class KeyCommands
             Summary = "Deletes the given keys. This command is an alias of DEL.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
             IgnoresValues = true,
+            MayBeWide = true,
             Plan = Delete,
         },
         new("DELIFEQ", 3, Write | Fast)
@@ -71,6 +73,7 @@ internal static class KeyCommands
             Summary = "Returns how many of the given keys exist. A key that is listed twice is counted twice.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
             IgnoresValues = true,
+            MayBeWide = true,
             Plan = CountExisting,
         },
         new("TOUCH", -2, Read | Fast)
@@ -82,6 +85,7 @@ internal static class KeyCommands
             Summary = "Returns how many of the given keys exist, like EXISTS. Like any read, it delays their eviction.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
             IgnoresValues = true,
+            MayBeWide = true,
             Plan = CountExisting,
         },
         new("TYPE", 2, Read | Fast)

@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Execution.Responses;
@@ -11,6 +12,9 @@ internal static class MultiSetCommands
     private const string Group = "string";
     private const string Pairs = "key value [key value …]";
 
+    // A lower bound for the size of a write in a commit, without its key and its value.
+    private const int MinWriteOverheadBytes = 16;
+
     public static readonly CommandSpec[] All =
     [
         new("MSET", -3, CommandFlags.Write)
@@ -22,6 +26,7 @@ internal static class MultiSetCommands
             Summary = "Sets the values of several keys.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
             IgnoresValues = true,
+            MayBeWide = true,
             Plan = call => Set(call, new(call.Arguments, 1, call.Count - 1), SetOptions.None, StringCommands.Ok),
         },
         new("MSETNX", -3, CommandFlags.Write)
@@ -33,6 +38,7 @@ internal static class MultiSetCommands
             Summary = "Sets the values only if none of the keys exists. Returns 1 if the values were set, and 0 otherwise.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
             IgnoresValues = true,
+            MayBeWide = true,
             Plan = call => Set(call, new(call.Arguments, 1, call.Count - 1), SetOptions.IfAbsent, RespondWithApplied),
         },
         new("MSETEX", -4, CommandFlags.Write)
@@ -47,6 +53,7 @@ internal static class MultiSetCommands
             Atomicity = CommandSpec.AtomicOverAllKeys,
             Differences = "Redis has this command only in version 8.4 and later.",
             IgnoresValues = true,
+            MayBeWide = true,
             Plan = SetWithOptions,
         },
     ];
@@ -86,12 +93,25 @@ internal static class MultiSetCommands
             if (call.Server.Node.Limits.Validate(arguments[i], arguments[i + 1].Length) is { } violation)
                 return Fail($"ERR {call.Spec.Name}: {violation}");
         }
+        if (ValidateWideCommit(call, arguments) is { } excess)
+            return Fail($"ERR {call.Spec.Name}: {excess} Nothing was written.");
         if (options.Condition != UpdateCondition.None && arguments.Count > 2)
             return respond(SubmitIfAllMatch(call, arguments, options));
         RespRequest? last = null;
         for (var i = 0; i < arguments.Count; i += 2)
             last = call.Submit(arguments[i], options.ToOperation(arguments[i + 1]));
         return respond(last!);
+    }
+
+    // The transaction would find out that it is too large only after it has spent seconds on its locks.
+    private static string? ValidateWideCommit(CommandCall call, ArraySegment<byte[]> arguments)
+    {
+        if (arguments.Count / 2 <= Transaction.MaxKeys)
+            return null;
+        var sizes = new Dictionary<byte[], long>(arguments.Count / 2, BytesComparer.Instance);
+        for (var i = 0; i < arguments.Count; i += 2)
+            sizes[arguments[i]] = arguments[i].Length + arguments[i + 1].Length + MinWriteOverheadBytes;
+        return call.Server.Node.Limits.ValidateCommit(sizes.Values.Sum());
     }
 
     // Returns the first write, which alone checks the condition.

@@ -128,6 +128,7 @@ internal static class StringCommands
             Summary =
                 "Returns the values of the given keys, with null for each key that does not exist or does not hold a string.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
+            MayBeWide = true,
             Plan = MGet,
         },
     ];
