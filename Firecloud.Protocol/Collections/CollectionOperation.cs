@@ -25,6 +25,9 @@ internal sealed record CollectionOperation : Operation
     /// <summary>Gets the new elements if the operation replaces the whole collection.</summary>
     public ArraySegment<CollectionMember> Members { get; private init; }
 
+    /// <summary>Gets the new root if the operation replaces the key's value with the copy of a tree.</summary>
+    public TreeRoot? CopiedTree { get; private init; }
+
     /// <summary>
     /// Creates a read of a collection. The shard owner executes it as a get, and <see cref="ReadFlat"/> then applies the function
     /// to the result.
@@ -63,6 +66,13 @@ internal sealed record CollectionOperation : Operation
             Value = [],
             Type = type,
             Members = members,
+        };
+
+    /// <summary>Creates an operation that overwrites a key with a tree that the same transaction has read.</summary>
+    public static CollectionOperation Copy(TreeCollection source) =>
+        Replace(source.Type, default) with
+        {
+            CopiedTree = source.CreateCopy(),
         };
 
     /// <summary>

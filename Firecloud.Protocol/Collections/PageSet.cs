@@ -64,9 +64,13 @@ internal sealed class PageSet(ICache<PageAddress, TreeNode>? cache, SizeLimits l
     /// <summary>Runs a read whose result is discarded, so that its elements do not count toward the limits twice.</summary>
     public void Prefetch(Action read)
     {
-        var before = (_scannedBytes, _selectedCount, SelectedBytes);
+        var scannedBytes = _scannedBytes;
+        var selectedCount = _selectedCount;
+        var selectedBytes = SelectedBytes;
         read();
-        (_scannedBytes, _selectedCount, SelectedBytes) = before;
+        _scannedBytes = scannedBytes;
+        _selectedCount = selectedCount;
+        SelectedBytes = selectedBytes;
     }
 
     /// <summary>Returns the keys of the next batch of missing pages. Pass the result of each get to <see cref="Add"/>.</summary>
@@ -191,6 +195,17 @@ internal sealed class PageSet(ICache<PageAddress, TreeNode>? cache, SizeLimits l
                 key,
                 $"would write at least {bytes} bytes of pages, but the limit is {limits.MaxTreeWriteBytes}",
                 "Change, copy or remove fewer elements at a time."
+            );
+    }
+
+    /// <summary>Refuses a command if its commit would have to rewrite too many pages.</summary>
+    public void CheckRewrite(Key key, long bytes)
+    {
+        if (bytes > limits.MaxTreeRewriteBytes)
+            throw new CollectionRefusedException(
+                key,
+                $"would copy or rewrite about {bytes} bytes of pages, but the limit is {limits.MaxTreeRewriteBytes}",
+                "Remove fewer elements at a time, or copy them in batches with HSCAN, SSCAN, ZSCAN, LRANGE or XRANGE."
             );
     }
 

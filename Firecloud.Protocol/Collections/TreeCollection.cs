@@ -1,6 +1,7 @@
 // Each index is a B+-tree. The first index of a hash, set or sorted set maps (name hash, name) to the element's value or score. A
 // sorted set has a second index, keyed by (score, name). The entries of a list have empty keys. The records of a stream are
 // keyed by their names alone.
+using System.Collections.Immutable;
 using System.Runtime.InteropServices;
 using Firecloud.Protocol.Model;
 
@@ -17,11 +18,10 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     private const int ByScore = 1;
     private const int MaxScanBytes = 1 << 20;
 
-    // Each removed member counts as this many bytes against the write limit, because looking up the members takes time even if
-    // few pages are written.
-    private const int BytesPerRemoval = 64;
+    // Bounds the work of finding the stale names whose leaves fit into one round.
+    private const int MaxStaleNamesPerRound = 16 << 10;
 
-    private readonly TreeReader _reader = new(key, root?.Id ?? 0, pages);
+    private readonly TreeReader _reader = new(root?.Origin?.Key ?? key, root?.Origin?.Id ?? root?.Id ?? 0, pages);
     private readonly TreeChild[] _indexes = root?.Indexes
         ?? (type == ValueKind.SortedSet ? [TreeEditor.Empty, TreeEditor.Empty] : [TreeEditor.Empty]);
 
@@ -30,12 +30,14 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
 
     public override ValueKind Type => type;
 
-    public override long Count => _indexes[0].Count;
+    public override long Count => _indexes[^1].Count;
 
     /// <inheritdoc cref="TreeRoot.Length"/>
     public long Length => root?.Length ?? 0;
 
     private bool HasHashedNames => type is not (ValueKind.List or ValueKind.Stream);
+
+    private ImmutableSortedSet<HashedName> StaleNames => root?.StaleNames ?? TreeRoot.NoNames;
 
     public override CollectionMember? Find(byte[] name) => Find([name])[0];
 
@@ -46,7 +48,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
         var seeker = new TreeSeeker(_reader, _indexes[ByName]);
         for (var i = 0; i < found.Length; i++)
         {
-            if (seeker.Seek(ToIndexKey(names[i])).Entry is { } entry)
+            if (seeker.Seek(ToIndexKey(names[i])).Entry is { } entry && !IsStale(names[i]))
                 found[i] = ToMember(ByName, entry);
         }
         pages.ThrowIfMissing();
@@ -133,21 +135,24 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
 
     public override ArraySegment<CollectionMember> Scan(ulong cursor, long count, out ulong next)
     {
+        var length = Length + StaleNames.Count;
         var start =
-            !HasHashedNames ? (long)Math.Min(cursor, (ulong)Length)
-            : cursor > IndexKeys.MaxHash ? Count
+            !HasHashedNames ? (long)Math.Min(cursor, (ulong)length)
+            : cursor > IndexKeys.MaxHash ? length
             : Seek(ByName, IndexKeys.ForHash(cursor));
-        var end = start + Math.Min(count, Math.Min(Length - start, CountElementsIn(MaxScanBytes)));
+        var end = start + Math.Min(count, Math.Min(length - start, CountElementsIn(MaxScanBytes)));
         next = (ulong)end;
-        if (HasHashedNames && end < Count)
+        if (HasHashedNames && end < length)
         {
             // Include all elements with the same hash as the last one, because a cursor cannot point between them.
             next = IndexKeys.GetHash(GetRange(ByName, end - 1, end)[0].Name) + 1UL;
-            end = next > IndexKeys.MaxHash || next <= cursor ? Count : Math.Max(end, Seek(ByName, IndexKeys.ForHash(next)));
+            end = next > IndexKeys.MaxHash || next <= cursor ? length : Math.Max(end, Seek(ByName, IndexKeys.ForHash(next)));
         }
-        if (end >= Length)
+        if (end >= length)
             next = 0;
         var members = GetRange(ByName, start, end);
+        if (!StaleNames.IsEmpty)
+            return Array.FindAll(members, member => !IsStale(member.Name));
         // Callers decode the entries while they write a response, when it is too late to report corruption.
         return type == ValueKind.Stream ? Array.ConvertAll(members, member => StreamEntry.Decode(member).Encode()) : members;
     }
@@ -218,7 +223,23 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     }
 
     /// <summary>Refuses an operation that would remove too many scattered elements.</summary>
-    public void CheckRemoval(long count) => pages.CheckWrite(key, count * BytesPerRemoval);
+    public void CheckRemoval(long count)
+    {
+        if (count > pages.Limits.MaxTreeRemovals)
+            throw new CollectionRefusedException(
+                key,
+                $"would remove {count} elements, but the limit is {pages.Limits.MaxTreeRemovals}",
+                "Remove fewer elements at a time."
+            );
+    }
+
+    /// <summary>Returns the root for a copy under another key. The copy uses this tree's pages until it is committed.</summary>
+    public TreeRoot CreateCopy() =>
+        root! with
+        {
+            Id = 0,
+            Origin = root is { PageCount: 0, NeedsRewrite: false } ? null : (_reader.Key, _reader.TreeId),
+        };
 
     public TreeCollection Clear() => new(key, type, null, pages);
 
@@ -227,23 +248,29 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     /// <param name="count">The result of <see cref="CountOf"/>.</param>
     public TreeCollection Remove(CollectionQuery query, long count)
     {
-        var maxCount = pages.Limits.MaxTreeWriteBytes / BytesPerRemoval;
         if (count == Count)
             return Clear();
-        if (count <= maxCount)
-            return Replace(Select(query), []);
-        if (Count - count > maxCount || query.Order == CollectionOrder.Shuffled || FindBounds(query) is not var (start, end))
-            throw new CollectionRefusedException(
-                key,
-                $"would remove {count} elements, but the limit is {maxCount}",
-                "Remove at most 1,000 elements at a time."
-            );
-        var index = _indexes.Length - 1;
-        var skipped = query.GetRange(end - start).First;
-        var first = query.Order == CollectionOrder.Descending ? end - skipped - count : start + skipped;
-        // Rebuild the tree from the remaining elements. Keep its ID, so that iterations in progress can continue.
-        var empty = new TreeCollection(key, type, new TreeRoot(_reader.TreeId, Clear()._indexes), pages);
-        return empty.Replace([], [.. GetRange(index, 0, first), .. GetRange(index, first + count, Count)]);
+        var maxCount = pages.Limits.MaxTreeRemovals;
+        var keepsFew = count > maxCount && Count - count <= maxCount;
+        // The members of a range of scores are scattered over the index by name, so each can change another page there.
+        var changesManyPages =
+            type == ValueKind.SortedSet && Math.Min(count, _indexes[ByName].PageCount) > PageSet.MaxPagesPerRound;
+        var first = keepsFew || changesManyPages ? FindFirstPosition(query, count) : null;
+        if (keepsFew && first is not null)
+            return RebuildWithout(first.Value, count);
+        CheckRemoval(count);
+        return first is null ? Replace(Select(query), []) : RemoveByScore(first.Value, count);
+    }
+
+    /// <summary>Removes the first <see cref="TreeRoot.StaleNames"/> whose leaves fit a size from the index by name.</summary>
+    public TreeCollection RemoveStaleNames(long maxBytes)
+    {
+        var count = CountFitting(StaleNames.Take(MaxStaleNamesPerRound).Select(name => IndexKeys.ForName(name.Name)), maxBytes);
+        HashedName[] names = [.. StaleNames.Take(count)];
+        List<TreeChange> changes = [.. names.Select(name => CreateRemovalByName(name.Name))];
+        var isConsistent = TryLocate(ByName, changes);
+        CheckLocated(isConsistent);
+        return With(Edit([changes, []]), changes, StaleNames.Except(names));
     }
 
     /// <summary>
@@ -253,6 +280,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     public TreeCollection Replace(ReadOnlySpan<CollectionMember> removed, ReadOnlySpan<CollectionMember> added)
     {
         var changes = new List<TreeChange>[_indexes.Length];
+        var staleNames = StaleNames;
         var isConsistent = true;
         for (var index = 0; index < changes.Length; index++)
         {
@@ -260,38 +288,102 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
             foreach (var member in removed)
                 changes[index].Add(new TreeChange(0, 1, ToEntry(index, member)));
             foreach (var member in added)
-                changes[index].Add(new TreeChange(0, 0, ToEntry(index, member)));
-            changes[index].Sort();
-            var seeker = new TreeSeeker(_reader, _indexes[index]);
-            foreach (ref var change in CollectionsMarshal.AsSpan(changes[index]))
             {
-                var (position, entry) = seeker.Seek(change.Entry.Key);
-                isConsistent &= change.RemovedCount == 0 || entry is not null;
-                change = new TreeChange(position, change.RemovedCount, change.RemovedCount == 0 ? change.Entry : default);
+                changes[index].Add(new TreeChange(0, 0, ToEntry(index, member)));
+                if (index != ByName || !IsStale(member.Name))
+                    continue;
+                changes[index].Add(CreateRemovalByName(member.Name));
+                staleNames = staleNames.Remove(ToHashedName(member.Name));
             }
+            isConsistent &= TryLocate(index, changes[index]);
         }
-        pages.ThrowIfMissing();
-        return isConsistent ? Apply(changes) : throw new MalformedBytesException("An index lacks an element.");
+        CheckLocated(isConsistent);
+        return Apply(changes, staleNames);
     }
 
-    private TreeCollection Apply(List<TreeChange>[] changes)
+    private static HashedName ToHashedName(ArraySegment<byte> name) => new(IndexKeys.GetHash(name), name);
+
+    private bool IsStale(ArraySegment<byte> name) => !StaleNames.IsEmpty && StaleNames.Contains(ToHashedName(name));
+
+    private TreeChange CreateRemovalByName(ArraySegment<byte> name) => new(0, 1, new TreeEntry(ToIndexKey(name), default));
+
+    // Returns the lowest position of the members that a query selects, or null if they are not consecutive.
+    private long? FindFirstPosition(CollectionQuery query, long count)
+    {
+        if (query.Order == CollectionOrder.Shuffled || FindBounds(query) is not var (start, end))
+            return null;
+        var skipped = query.GetRange(end - start).First;
+        return query.Order == CollectionOrder.Descending ? end - skipped - count : start + skipped;
+    }
+
+    // The new tree keeps the ID, so that iterations in progress can continue.
+    private TreeCollection RebuildWithout(long first, long count)
+    {
+        var index = _indexes.Length - 1;
+        var empty = new TreeCollection(key, type, new TreeRoot(root!.Id, Clear()._indexes), pages);
+        return empty.Replace([], [.. GetRange(index, 0, first), .. GetRange(index, first + count, Count)]);
+    }
+
+    // Leaves the index by name to the commit, which need not hold all of its changed pages in memory.
+    private TreeCollection RemoveByScore(long first, long count)
+    {
+        var members = GetRange(ByScore, first, first + count);
+        var indexes = Edit([
+            [],
+            [new TreeChange(first, count)],
+        ]);
+        return With(indexes, [], StaleNames.Union(Array.ConvertAll(members, member => ToHashedName(member.Name))));
+    }
+
+    // Sorts changes by key and sets their positions. Returns false if an entry that is to be removed was not found.
+    private bool TryLocate(int index, List<TreeChange> changes)
+    {
+        changes.Sort();
+        var isConsistent = true;
+        var seeker = new TreeSeeker(_reader, _indexes[index]);
+        foreach (ref var change in CollectionsMarshal.AsSpan(changes))
+        {
+            var (position, entry) = seeker.Seek(change.Entry.Key);
+            isConsistent &= change.RemovedCount == 0 || entry is not null;
+            change = new TreeChange(position, change.RemovedCount, change.RemovedCount == 0 ? change.Entry : default);
+        }
+        return isConsistent;
+    }
+
+    private void CheckLocated(bool isConsistent)
+    {
+        pages.ThrowIfMissing();
+        if (!isConsistent)
+            throw new MalformedBytesException("An index lacks an element.");
+    }
+
+    private TreeCollection Apply(List<TreeChange>[] changes, ImmutableSortedSet<HashedName>? staleNames = null)
     {
         if (changes[0].Count == 0)
             return this;
         ValidateSizes(changes[0]);
+        return With(Edit(changes), changes[0], staleNames ?? StaleNames);
+    }
+
+    private TreeChild[] Edit(List<TreeChange>[] changes)
+    {
         var indexes = new TreeChild[_indexes.Length];
         for (var i = 0; i < indexes.Length; i++)
             indexes[i] = new TreeEditor(_reader).Apply(_indexes[i], CollectionsMarshal.AsSpan(changes[i]));
         pages.ThrowIfMissing();
-        return indexes[0].Count == indexes[^1].Count
-            ? new TreeCollection(key, type, indexes[0].Count == 0 ? null : CreateRoot(indexes, changes[0]), pages)
-            : throw new MalformedBytesException("The indexes have different elements.");
+        return indexes;
     }
 
-    private TreeRoot CreateRoot(TreeChild[] indexes, List<TreeChange> changes)
+    private TreeCollection With(TreeChild[] indexes, List<TreeChange> changes, ImmutableSortedSet<HashedName> staleNames) =>
+        indexes[0].Count - staleNames.Count == indexes[^1].Count
+            ? new TreeCollection(key, type, indexes[^1].Count == 0 ? null : CreateRoot(indexes, changes, staleNames), pages)
+            : throw new MalformedBytesException("The indexes have different elements.");
+
+    private TreeRoot CreateRoot(TreeChild[] indexes, List<TreeChange> changes, ImmutableSortedSet<HashedName> staleNames)
     {
+        var changed = new TreeRoot(root?.Id ?? 0, indexes) { Origin = root?.Origin, StaleNames = staleNames };
         if (type != ValueKind.Stream)
-            return new TreeRoot(_reader.TreeId, indexes);
+            return changed;
         var kept = Length;
         var added = 0;
         foreach (var (position, removedCount, entry) in changes)
@@ -299,7 +391,7 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
             kept -= Math.Clamp(Length - position, 0, removedCount);
             added += entry.Key is [(byte)StreamTag.Entry, ..] ? 1 : 0;
         }
-        return new TreeRoot(_reader.TreeId, indexes)
+        return changed with
         {
             StateCount = indexes[0].Count - kept - added,
             HasNewEntries = added > 0 || root is { HasNewEntries: true },

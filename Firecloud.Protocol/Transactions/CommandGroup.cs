@@ -17,9 +17,6 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     /// <summary>The interval at which the host must send <see cref="CreateRenewal"/>, in milliseconds.</summary>
     public const int RenewalIntervalMs = 80;
 
-    // One check renews all locks at its owner, but the keys may have several owners.
-    private const int MaxRenewedLocks = 16;
-
     // The time limit for evaluating a batch, so that its locks do not time out. The remaining commands run in the next batch.
     private const int MaxEvaluationMs = 50;
 
@@ -344,11 +341,11 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     }
 
     private static (Key, RecordVersion)[] GetLocksToRenew(Transaction transaction) =>
-        [.. transaction.Keys.Where(key => key.MayBeLocked).Take(MaxRenewedLocks).Select(key => (key.Key, key.Read.Chosen))];
+        [.. transaction.GetKeysToRenew().Select(key => (key.Key, key.Read.Chosen))];
 
     private int GetTimeoutMs()
     {
-        var bytes = Workspace.ReadBytes + Workspace.WrittenBytes;
+        var bytes = Workspace.ReadBytes + Workspace.WrittenBytes + Workspace.RewriteBytes;
         return timeoutMs * (1 + (Workspace.KeyCount / KeysPerTimeout) + (int)(bytes / BytesPerTimeout));
     }
 

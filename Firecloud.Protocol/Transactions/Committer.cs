@@ -76,6 +76,7 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
             var value = key.Changes.Current.Value;
             growthBytes += key.Changes.GrowthBytes + SpacePolicy.GetAddedOverheadBytes(key.Key, key.Read.Value, value);
             writtenBytes += SpacePolicy.GetOverheadBytes(key.Key) + (key.Changes.ChangedTree?.InlineBytes ?? value?.Length ?? 0);
+            writtenBytes += key.Changes.ChangedTree?.GetRewriteBytes(context.Limits.PageBytes) ?? 0;
         }
         return growthBytes < 0 || writtenBytes <= budgetBytes;
     }

@@ -9,8 +9,9 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="freesSpace">The value of <see cref="Operation.FreesSpace"/> for the pages.</param>
 internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext context, bool freesSpace)
 {
-    // A conservative estimate of the write throughput for B-tree pages.
-    private const long BytesPerMs = 16 << 10;
+    /// <summary>A conservative estimate of the write throughput for B-tree pages.</summary>
+    public const long BytesPerMs = 16 << 10;
+
     private const long MinCostBytes = 2 << 10;
 
     // The inline leaves between a tree's first and last leaf become pages once they hold more than PageBytes divided by this many
@@ -32,8 +33,25 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
     /// </summary>
     public IEnumerable<Phase> Run()
     {
+        if (attempt.Keys.Exists(TreeRewriter.IsNeededFor))
+        {
+            foreach (var phase in new TreeRewriter(attempt, context, this).Run())
+                yield return phase;
+            if (!attempt.TryContinue())
+                yield break;
+        }
         EncodeRoots();
         attempt.ReserveLockTime(EstimatePutMs(_pages.Select(page => page.Value)));
+        foreach (var phase in PutPages())
+            yield return phase;
+    }
+
+    /// <summary>Queues a page for <see cref="PutPages"/>.</summary>
+    public void Add(PageAddress address, TreeNode node) => _pages.Enqueue((address, node.Height, node.Encode()));
+
+    /// <summary>Yields the phases that store the queued pages. The attempt fails unless all of them are stored.</summary>
+    public IEnumerable<Phase> PutPages()
+    {
         while (_pages.Count > 0 && attempt.TryContinue())
         {
             List<(PageAddress Address, int Height, byte[] Value)> round = [];
@@ -126,14 +144,15 @@ internal sealed class PageWriter(TransactionAttempt attempt, TransactionContext 
         return new TreeChild(child.Separator, new TreeNode(children));
     }
 
-    private TreeChild ToPage(Key key, UInt128 treeId, TreeChild child)
+    /// <summary>Queues the inline nodes of a subtree as pages, and returns the reference to its top page.</summary>
+    public TreeChild ToPage(Key key, UInt128 treeId, TreeChild child)
     {
         if (child.Node is not { } node)
             return child;
         if (node.Height > 0)
             node = new TreeNode(Array.ConvertAll(node.Children, each => each.Node is null ? each : ToPage(key, treeId, each)));
         _lastPageId++;
-        _pages.Enqueue((new PageAddress(key, treeId, _lastPageId), node.Height, node.Encode()));
+        Add(new PageAddress(key, treeId, _lastPageId), node);
         return child with { Node = null, PageId = _lastPageId, PageCount = node.PageCount + 1 };
     }
 }

@@ -29,10 +29,14 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     // Keys added beyond this number are read without a lock, because locking an absent key leaves a tombstone.
     private const int MaxLockedReads = 1024;
 
+    // One check renews all locks at its owner, but the keys may have several owners.
+    private const int MaxRenewedLocks = 16;
+
     private readonly long _startMs = context.NowMs;
     private int _timeoutMs = timeoutMs;
     private int _lockTimeoutMs = context.LockTimeoutMs;
     private bool _isGateRefused;
+    private HashSet<Key>? _absentPages;
     private SortedSet<int>? _silentCells; // The cells in which a request has failed without a response.
 
     /// <summary>
@@ -238,6 +242,12 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         _isGateRefused = true;
         Gate = null;
     }
+
+    // Returns the keys whose checks renew the locks of the current attempt.
+    internal IEnumerable<TransactionKey> GetKeysToRenew() => Keys.Where(key => key.MayBeLocked).Take(MaxRenewedLocks);
+
+    // Returns true the first time that a commit finds a page missing.
+    internal bool TryRecordAbsentPage(Key page) => (_absentPages ??= []).Add(page);
 
     internal void DoubleLockTimeout() => _lockTimeoutMs = Math.Min(2 * _lockTimeoutMs, TransactionLock.MaxBaseTimeoutMs);
 

@@ -1,4 +1,5 @@
 using Firecloud.Common.Primitives;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -204,6 +205,27 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         if (Math.Min(workMs, TransactionLock.MaxTimeoutMs) > transaction.LockTimeoutMs)
             Fail();
         ExtendLockTimeout(workMs);
+    }
+
+    /// <summary>Yields the checks that renew the locks. The attempt fails if it has lost one of the checked locks.</summary>
+    public IEnumerable<Phase> RenewLocks() => Check([.. transaction.GetKeysToRenew()]);
+
+    /// <summary>Handles a page that the commit could not read or process.</summary>
+    /// <remarks>
+    /// The source of a copy may be unlocked, so garbage collection can delete its pages. The next attempt then locks all keys,
+    /// and the tree is corrupt only if it still refers to that page.
+    /// </remarks>
+    public void OnRewriteFailed(CollectionRefusedException failure)
+    {
+        if (failure.AbsentPage is { } page && transaction.TryRecordAbsentPage(page))
+        {
+            Keys.ForEach(key => key.IsContended = transaction.MayLockReads);
+            Fail();
+        }
+        else
+        {
+            Abort(failure.Result);
+        }
     }
 
     public void ReturnSlots()

@@ -41,6 +41,8 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
         _toPrefetch?.Remove(operation);
         Pages.BeginOperation(mustBeShort ? MaxShortWorkBytes : long.MaxValue);
         var function = operation as CollectionOperation;
+        if (function is { CopiedTree: { } copy, Type: { } type })
+            return Store(key, function, new TreeCollection(key.Key, type, copy, Pages));
         if (function is { Kind: OperationKind.Put })
         {
             if (mustBeShort && function.Members.Count > MaxShortPutCount)

@@ -42,6 +42,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     private long _readBytes;
     private long _commitBytes;
     private long _treeBytes; // The size of the changed B-trees' nodes that are not stored as separate pages.
+    private long _staleNameBytes;
     private TreeEvaluator? _trees;
     private WorkspaceRanges? _ranges;
     private int _writeCount;
@@ -57,7 +58,10 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     }
 
     /// <summary>Gets the size of the changed keys and their values, in bytes.</summary>
-    public long WrittenBytes => _commitBytes + _treeBytes;
+    public long WrittenBytes => _commitBytes + _treeBytes + _staleNameBytes;
+
+    /// <summary>Gets the estimated size of the B-tree pages that the commit must rewrite, in bytes.</summary>
+    public long RewriteBytes { get; private set; }
 
     /// <summary>Gets the size of the values and B-tree pages that have been read, in bytes.</summary>
     public long ReadBytes => _readBytes + PageBytes;
@@ -107,6 +111,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         || _guesses.Count > CommandGroup.MaxCommands
         || _ranges?.Count > RangeRequest.MaxIntervals
         || TreeFailure is not null
+        || RewriteBytes > _limits.MaxLoggedBytes
         || _commitBytes + ((_writeCount + 1L) * CommitRecord.MaxWriteOverheadBytes) > _limits.MaxLoggedBytes;
 
     /// <summary>
@@ -322,6 +327,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         _ranges?.Reset();
         _commitBytes = 0;
         _treeBytes = 0;
+        _staleNameBytes = 0;
+        RewriteBytes = 0;
         _writeCount = 0;
         WatchesAbsentKey = false;
         NeedsLock = false;
@@ -473,6 +480,8 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         {
             result = trees.Run(entry, operation, mustBeShort);
             trees.Pages.CheckWrite(entry.Key, _treeBytes + (entry.Changes.ChangedTree?.InlineBytes ?? 0));
+            if (entry.Changes.ChangedTree is { NeedsRewrite: true } root)
+                trees.Pages.CheckRewrite(entry.Key, RewriteBytes + root.GetRewriteBytes(_limits.PageBytes));
             SelectedBytes += operation is CollectionOperation ? trees.Pages.SelectedBytes : 0;
             return null;
         }
@@ -519,6 +528,10 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         _treeBytes += sign * (entry.Changes.ChangedTree?.InlineBytes ?? 0);
         _commitBytes += sign * (entry.Key.Length + (entry.Changes.Current.Value?.Length ?? 0));
         _writeCount += sign;
+        if (entry.Changes.ChangedTree is not { NeedsRewrite: true } root)
+            return;
+        _staleNameBytes += (long)sign * root.StaleNames.Count * HashedName.MemoryBytes;
+        RewriteBytes += sign * root.GetRewriteBytes(_limits.PageBytes);
     }
 
     private sealed class Entry(Key key) : TransactionKey(key, mayWrite: false)

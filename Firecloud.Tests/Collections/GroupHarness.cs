@@ -25,6 +25,9 @@ internal sealed class GroupHarness
 
     public Dictionary<Key, (byte[]? Value, ValueKind Kind)> Values { get; } = [];
 
+    /// <summary>Gets the operations that run instead of declared ones, because they depend on earlier results.</summary>
+    public Dictionary<Operation, Operation> Replacements { get; } = new(ReferenceEqualityComparer.Instance);
+
     public long NowMs { get; set; }
 
     public int PageGets { get; set; }
@@ -101,7 +104,7 @@ internal sealed class GroupHarness
         foreach (var (key, operation) in command.Operations)
         {
             OperationResult result;
-            while (group.Workspace.TryRun(key, operation, out result) is { } fetch)
+            while (group.Workspace.TryRun(key, Replacements.GetValueOrDefault(operation, operation), out result) is { } fetch)
                 Send(fetch);
             command.Last = result;
         }

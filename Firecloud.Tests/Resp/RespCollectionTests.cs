@@ -55,8 +55,6 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
             $"RPUSH list fits {tooLong}",
             $"LSET list 0 {tooLong}",
             $"HSET new f {tooLong}",
-            "RENAME large list",
-            "COPY large new",
             "SUNIONSTORE list large",
             "SORT large ALPHA STORE list",
             $"ZUNIONSTORE list 500{repeats}",
@@ -75,6 +73,12 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
         Assert.Equal("[\"other\"]", await RunAsync(client, $"SDIFF small{repeats}"));
         Assert.Equal(":3", await RunAsync(client, $"SINTERCARD 500{repeats} LIMIT 3"));
         Assert.Equal(":0", await RunAsync(client, "RENAMENX large list"));
+
+        // A copy does not hold its pages in memory, so the limit does not apply to it.
+        Assert.Equal(
+            [":1", "+OK", ":1200"],
+            await client.PipelineAsync(["COPY", "large", "c"], ["RENAME", "c", "list"], ["SINTERCARD", "2", "large", "list"])
+        );
     }
 
     [Theory]

@@ -113,8 +113,17 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// <summary>Gets the maximum total size of the B+-tree pages that one command may read, in bytes.</summary>
     internal long MaxTreeReadBytes => Math.Max(64 << 20, 4 * MaxCommitBytes);
 
-    /// <summary>Gets the maximum total size of the B+-tree pages that one command may write, in bytes.</summary>
-    internal long MaxTreeWriteBytes => Math.Max(Math.Max(4096L * PageBytes, 4 * MaxRecordBytes), MaxCommitBytes);
+    /// <summary>Gets the maximum total size of the B+-tree pages that one command may create in memory, in bytes.</summary>
+    internal long MaxTreeWriteBytes => Math.Max(4096L * PageBytes, 4 * MaxCommitBytes);
+
+    /// <summary>
+    /// Gets the maximum total size of the B+-tree pages that a commit may rewrite in rounds, in bytes. The rewrite needs little
+    /// memory, but must end before its locks reach their maximum age.
+    /// </summary>
+    internal long MaxTreeRewriteBytes => Math.Max(65_536L * PageBytes, MaxTreeWriteBytes);
+
+    /// <summary>Gets the maximum number of elements that one command may look up in order to remove them.</summary>
+    internal long MaxTreeRemovals => Math.Max(Math.Max(4096L * PageBytes, 4 * MaxRecordBytes), MaxCommitBytes) / 64;
 
     /// <summary>Checks the encoded size of a transaction's writes, in bytes.</summary>
     internal string? ValidateCommit(long bytes) =>

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Collections.Immutable;
 
 namespace Firecloud.Protocol.Model;
 
@@ -24,8 +25,20 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     private const int MaxFlatElements = 64;
     private const int MaxHeight = 48;
 
+    /// <summary>The value of <see cref="StaleNames"/> in a tree that has none.</summary>
+    public static readonly ImmutableSortedSet<HashedName> NoNames = ImmutableSortedSet.Create(HashedName.Order);
+
     /// <summary>Gets the number of elements.</summary>
-    public long Count => Indexes[0].Count;
+    public long Count => Indexes[^1].Count;
+
+    /// <summary>Gets the tree whose pages an uncommitted copy still uses, or null if the pages are its own.</summary>
+    public (Key Key, UInt128 Id)? Origin { get; init; }
+
+    /// <summary>Gets the members that an uncommitted sorted set has removed only from its index by score.</summary>
+    public ImmutableSortedSet<HashedName> StaleNames { get; init; } = NoNames;
+
+    /// <summary>Gets a value indicating whether pages must be rewritten before the root can be encoded.</summary>
+    public bool NeedsRewrite => Origin is not null || !StaleNames.IsEmpty;
 
     /// <summary>Gets the number of a stream's records that follow its entries, or 0 for any other type.</summary>
     public long StateCount { get; init; }
@@ -152,6 +165,14 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
         var value = new byte[MaxPagedBytes];
         BinaryPrimitives.WriteInt64LittleEndian(value, Length);
         return value;
+    }
+
+    /// <summary>Estimates the size of the pages that the commit must rewrite, in bytes.</summary>
+    /// <param name="pageBytes">The value of <see cref="SizeLimits.PageBytes"/>.</param>
+    public long GetRewriteBytes(int pageBytes)
+    {
+        var copiedBytes = Origin is null ? 0 : Math.Max(Bytes, PageCount * (pageBytes / 4));
+        return copiedBytes + Math.Min(Indexes[0].Bytes, (long)StaleNames.Count * pageBytes);
     }
 
     /// <summary>Returns the pages to which the root and its inline nodes refer.</summary>

@@ -140,6 +140,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. SnapshotMutants.All,
         .. PatchedMutants.Pages,
         .. PageMutants.All,
+        .. LargeCommitMutants.All,
         new("SlotInRandomCell", () => new Rules { Transactions = new SlotInRandomCell() })
         {
             PreferredSwarm = OutageSwarms.Outage,

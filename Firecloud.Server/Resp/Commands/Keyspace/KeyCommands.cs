@@ -1,7 +1,6 @@
 using Firecloud.Client.Keys;
 using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Commands.Collections;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Execution.Responses;
@@ -253,13 +252,12 @@ internal static class KeyCommands
         return RespondWithApplied(put);
     }
 
-    // A large collection is copied element by element, because its B-tree pages cannot be shared with another key.
     private static (RespRequest Source, RespRequest Put) SubmitCopy(CommandCall call, byte[] name, int database, bool replace)
     {
         var destination = replace ? null : call.Submit(name, Operation.Get, database);
-        ArraySegment<CollectionMember> elements = default;
+        Operation? copyTree = null;
         var read = CollectionOperation.Read(null, collection =>
-            elements = collection is TreeCollection tree && destination?.Result.Value is null ? ReadTree(call, tree) : default
+            copyTree = collection is TreeCollection tree ? CollectionOperation.Copy(tree) : null
         );
         var source = call.Submit(call[1], read with { ReturnsExpiry = true });
         return (
@@ -273,20 +271,7 @@ internal static class KeyCommands
 
         Operation? CreatePut(in OperationResult state) =>
             state.Value is null || destination?.Result.Value is not null ? null
-            : ValueKinds.IsTree(state.ValueKind) ? CollectionOperation.Replace(ValueKinds.ToType(state.ValueKind), elements)
+            : ValueKinds.IsTree(state.ValueKind) ? copyTree
             : Operation.Put(state.Value) with { ValueKind = state.ValueKind };
-    }
-
-    private static ArraySegment<CollectionMember> ReadTree(CommandCall call, TreeCollection tree)
-    {
-        var bytes = tree.Root!.Bytes;
-        var maxBytes = call.Server.Node.Limits.MaxTreeWriteBytes;
-        return bytes <= maxBytes
-            ? CollectionCommands.SelectAll(tree)
-            : throw new CollectionRefusedException(
-                new Key(call[1]),
-                $"would copy {bytes} bytes, but the limit is {maxBytes}",
-                "Copy the elements in batches with HSCAN, SSCAN, ZSCAN, LRANGE or XRANGE."
-            );
     }
 }
