@@ -113,6 +113,18 @@ public sealed class DatabaseTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task DBSIZE_and_RANDOMKEY_of_database_0_are_right_whether_it_is_smaller_or_larger_than_the_others()
+    {
+        await RunAsync($"SELECT 1;{MSet(600)}");
+        Assert.Equal("nil", await RunAsync("SELECT 0;RANDOMKEY"));
+        Assert.Equal("'k0'", await RunAsync($"{MSet(1)};RANDOMKEY"));
+        foreach (var count in (int[])[3, 30, 300, 700])
+            Assert.Equal($":{count}", await RunAsync($"{MSet(count)};DBSIZE"));
+
+        static string MSet(int count) => $"MSET {string.Join(' ', Enumerable.Range(0, count).Select(i => $"k{i} v"))}";
+    }
+
+    [Fact]
     public async Task Clearing_a_database_ignores_the_size_of_database_0_and_outlasts_its_client()
     {
         await AddKeysAsync(2000);

@@ -199,6 +199,20 @@ public sealed class RespRangeTests(RangeServerFixture fixture)
     }
 
     [Fact]
+    public async Task SCAN_without_a_prefix_reads_in_key_order_and_skips_no_key_when_it_restarts()
+    {
+        string[] keys = [.. Numbered.Select(key => $"unprefixed:{key}")];
+        await using var client = await fixture.ResetAsync(keys);
+        var (cursor, page) = ParsePage(await RunAsync(client, "SCAN 0 COUNT 5"));
+        Assert.Equal(keys[..5], page);
+        await client.ExecuteAsync("DEL", keys[5]);
+        Assert.Equal(keys[6..], await ScanToEndAsync(client, cursor, ""));
+
+        await using var other = await fixture.ConnectAsync(node: 1);
+        Assert.Equal(keys.Except([keys[5]]), (await ScanToEndAsync(other, cursor, "")).Order(StringComparer.Ordinal));
+    }
+
+    [Fact]
     public async Task SCAN_skips_no_key_when_the_key_at_its_cursor_was_deleted()
     {
         await using var client = await fixture.ResetAsync([.. Numbered, "z"]);
@@ -219,7 +233,7 @@ public sealed class RespRangeTests(RangeServerFixture fixture)
     {
         var expected = CreateKeysOfTwoBuckets($"{nodes}{deletesKeys}");
         await using var client = await fixture.ResetAsync(expected);
-        var cursor = "0";
+        var cursor = GetHashOrderCursor(expected[0]);
         var found = new List<string>();
         for (var calls = 0; calls == 0 || cursor != "0"; calls++)
         {
@@ -240,7 +254,7 @@ public sealed class RespRangeTests(RangeServerFixture fixture)
         var keys = CreateKeysOfTwoBuckets("deleted");
         var second = keys.Where(key => new Key(key).Leaf == 1).Order(StringComparer.Ordinal).ToArray();
         await using var client = await fixture.ResetAsync(keys);
-        var cursor = "0";
+        var cursor = GetHashOrderCursor(keys[0]);
         for (string[] page = []; !page.Contains(second[0]); )
             (cursor, page) = ParsePage(await RunAsync(client, $"SCAN {cursor} COUNT 10"));
         await client.ExecuteAsync("DEL", second[10]);
@@ -289,6 +303,10 @@ public sealed class RespRangeTests(RangeServerFixture fixture)
         await RunAsync(client, "HSET kh f 1");
         Assert.Equal(expected, string.Join(' ', await ScanToEndAsync(client, "0", options)));
     }
+
+    // Returns the cursor of a scan that has restarted in hash order and has reached the shard of a key.
+    private string GetHashOrderCursor(string key) =>
+        $"{LeafOrder.CountLeaves(new Key(key).Shard(fixture.Cluster.Node(0).Configuration.Shards))}";
 
     private static string[] CreateKeysOfTwoBuckets(string tag) =>
         [.. Enumerable.Range(0, int.MaxValue).Select(i => $"{{{tag}}}{i}").Where(key => new Key(key).Leaf < 2).Take(120)];

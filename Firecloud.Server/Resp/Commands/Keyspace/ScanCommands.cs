@@ -11,7 +11,8 @@ using static Firecloud.Server.Resp.Execution.Responses;
 namespace Firecloud.Server.Resp.Commands.Keyspace;
 
 /// <summary>
-/// Implements SCAN and RANDOMKEY. Both read in key order if only a part of the keyspace is relevant, and in hash order otherwise.
+/// Implements SCAN and RANDOMKEY. Key order reads only the relevant keys, and reads them sequentially. Hash order reads the keys
+/// of all databases at random, but its positions are numbers, which can be chosen uniformly and never become invalid.
 /// </summary>
 internal static class ScanCommands
 {
@@ -20,6 +21,7 @@ internal static class ScanCommands
     private const int MaxCount = 10_000;
     private const int WindowsPerScan = 64;
     private const int RandomKeyCandidates = 256;
+    private const int NearbyLeaves = 16;
 
     public static readonly CommandSpec[] All =
     [
@@ -107,7 +109,7 @@ internal static class ScanCommands
         var user = ranges.User;
         var prefix = Glob.GetLiteralPrefix(options.Pattern);
         var interval = RangeCommands.GetInterval(call, prefix);
-        if (cursor == 0 && (prefix.Length > 0 || ranges.HasPrefixes))
+        if (cursor == 0)
             return await ReadInKeyOrderAsync(call, ranges, interval, options);
         if (!ScanAnchors.IsAnchorCursor(cursor))
             return await ReadInLeafOrderAsync(call, ranges, cursor, start: null, options);
@@ -190,24 +192,33 @@ internal static class ScanCommands
         return writer => writer.Bulk(key);
     }
 
-    // Returns the first keys of the first nonempty hash bucket at or after a random position.
+    // Returns the first keys of the next nonempty hash bucket from a random position, or all keys of a small database.
     private static async Task<IReadOnlyList<Key>> ReadRandomLeafAsync(FirecloudNode node, UserRanges ranges)
     {
         var leaves = LeafOrder.CountLeaves(node.Configuration.Shards);
         var start = Random.Shared.NextInt64(leaves);
-        foreach (var (first, end) in new[] { (start, leaves), (0, start) })
+        var nearbyEnd = Math.Min(leaves, start + NearbyLeaves);
+        if (await ReadFirstLeafAsync(ranges, start, nearbyEnd) is { } nearby)
+            return nearby;
+        // Finding one of a few keys in hash order would read most keys of the other databases.
+        if (await ranges.ReadKeysAsync(KeyInterval.All, RandomKeyCandidates) is { Count: < RandomKeyCandidates } all)
+            return [.. all.Select(e => e.Key)];
+        return await ReadFirstLeafAsync(ranges, nearbyEnd, leaves) ?? await ReadFirstLeafAsync(ranges, 0, start) ?? [];
+    }
+
+    // Returns the first keys of the first nonempty hash bucket in [first, end), or null if there is none.
+    private static async Task<IReadOnlyList<Key>?> ReadFirstLeafAsync(UserRanges ranges, long first, long end)
+    {
+        for (var leaf = first; leaf < end; )
         {
-            for (var leaf = first; leaf < end; )
-            {
-                var page = await ranges.ReadLeavesAsync(leaf, end, count: 1);
-                leaf = page.End;
-                if (page.Next is not null)
-                    page = await ranges.ReadLeavesAsync(leaf, leaf + 1, RandomKeyCandidates);
-                if (page.Entries.Count > 0)
-                    return [.. page.Entries.Select(e => e.Key)];
-            }
+            var page = await ranges.ReadLeavesAsync(leaf, end, count: 1);
+            leaf = page.End;
+            if (page.Next is not null)
+                page = await ranges.ReadLeavesAsync(leaf, leaf + 1, RandomKeyCandidates);
+            if (page.Entries.Count > 0)
+                return [.. page.Entries.Select(e => e.Key)];
         }
-        return [];
+        return null;
     }
 
     // Returns consecutive keys from a random position in one of the user's prefixes.

@@ -42,8 +42,8 @@ internal static class ServerCommands
                 + "Every node reports the role `master`, because "
                 + "every node accepts writes, except on the [Redis Cluster listener](redis-protocol.md#redis-cluster) and "
                 + "to StackExchange.Redis during a [switchover](../internals/protocol.md#switchover). "
-                + "The section `keyspace` costs as much as DBSIZE if a user with read access names it "
-                + "or `all`. Otherwise, it is empty while databases 1 to 15 have more than 1,000 keys. The counts are "
+                + "The section `keyspace` reads all keys of databases 1 to 15 if a user with read access names it "
+                + "or `all`. Otherwise, it is empty while they have more than 1,000 keys. The counts are "
                 + "estimates during writes and shard moves, and `avg_ttl` is omitted if any key expires. "
                 + "A user with key prefixes receives no totals of the server.",
             Plan = RespInfo.Plan,
@@ -87,7 +87,7 @@ internal static class ServerCommands
             Group = Group,
             Summary =
                 "Returns the number of keys in the database, without locks and internal records. The cost usually depends only on "
-                + "the number of keys in databases 1 to 15. For a user with key prefixes, reads and counts only the keys "
+                + "the number of keys in databases 1 to 15, and is low in an almost empty database. For a user with key prefixes, reads and counts only the keys "
                 + "with those prefixes.",
             Atomicity =
                 "The count is exact if the replicas of a quorum agree within about 250 ms. It is approximate while writes never "
@@ -117,7 +117,7 @@ internal static class ServerCommands
             ? null
             : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true);
         var count = totals is { HasDuplicates: false }
-            ? (await DatabaseSizes.CountAsync(ranges, totals))[0].Keys
+            ? await DatabaseSizes.CountDefaultAsync(ranges, totals)
             : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, RangeExtent.Large)).Count;
         return writer => writer.Integer(count);
     }
