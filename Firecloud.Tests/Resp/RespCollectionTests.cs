@@ -81,6 +81,25 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
         );
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public async Task Large_sorted_set_can_be_stored_renamed_and_trimmed_with_the_default_limits()
+    {
+        const string Limits = "firecloud { limits.transaction = 16 MiB, request-timeout = 60 s }";
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 256 MiB", Limits, [1]);
+        await using var client = await cluster.ConnectAsync();
+        foreach (var numbers in Enumerable.Range(0, 20_000).Chunk(5000))
+            await client.ExecuteAsync(["ZADD", "a", .. numbers.SelectMany(i => new[] { $"{i}", GetMember(i) })]);
+
+        // Each of the two indexes has 20 MB.
+        Assert.Equal(":20000", await RunAsync(client, "ZRANGESTORE b a 0 -1"));
+        Assert.Equal("+OK", await RunAsync(client, "RENAME b c"));
+        Assert.Equal(":8000", await RunAsync(client, "ZREMRANGEBYSCORE c -inf 7999"));
+        Assert.Equal("[nil, \"8000\"]", await client.ExecuteAsync("ZMSCORE", "c", GetMember(7999), GetMember(8000)));
+        Assert.Equal(":12000", await RunAsync(client, "ZINTERCARD 2 a c"));
+
+        static string GetMember(int number) => $"{number}".PadRight(1000, 'x');
+    }
+
     [Theory]
     [InlineData("HSET", "HDEL", "HSCAN", "HRANDFIELD")]
     [InlineData("SADD", "SREM", "SSCAN", "SRANDMEMBER")]
