@@ -196,8 +196,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             ? null
             : OperationResult.Refused(
                 RefusalCode.BadRequest,
-                $"The transaction writes {count} keys, but the limit is {MaxKeys} while a member runs an older version. "
-                    + "Nothing was written. Split it into smaller ones, or complete the upgrade."
+                $"The transaction writes {count} keys, but the limit is {MaxKeys} while a member runs an older version or has "
+                    + "not been reachable since this node started. Nothing was written. Split it into smaller ones, or upgrade and "
+                    + "start all members."
             );
 
     // Drops the keys that the failed attempt added, because they may be derived from stale values. They are kept if the attempt

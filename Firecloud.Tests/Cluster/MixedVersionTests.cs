@@ -80,6 +80,18 @@ public sealed class MixedVersionTests
         await Polling.UntilAsync(() => peers.DoMembersSupport(Current));
     }
 
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task Member_that_is_down_counts_with_the_version_of_its_latest_session(bool isUpgraded)
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
+        var peers = PeerDirectory.For(cluster.System(0));
+        await RestartAsync(cluster, 2, Current - 1, isUpgraded ? Current : Current - 1);
+        await cluster.CrashAsync(2);
+        await cluster.UntilUnreachableAsync(2);
+        Assert.Equal(isUpgraded, peers.HaveAllMembersSupported(Current, [1, 2]));
+        Assert.False(peers.HaveAllMembersSupported(Current, [1, 3]));
+    }
+
     [Fact]
     public async Task Cluster_rejects_a_node_with_an_incompatible_protocol_version()
     {

@@ -49,6 +49,8 @@ internal sealed class PeerDirectory
     private readonly ConcurrentDictionary<Address, PeerIdentity[]> _peers = new();
     private readonly Lock _lock = new();
     private readonly List<PeerIdentity> _olderPeers = []; // The peers that lack this build's newest protocol version.
+    private readonly Dictionary<int, byte> _memberVersions = []; // The version of each member's latest session.
+    private readonly Dictionary<(string Host, int Port), byte> _departedOtherCellVersions = [];
     private readonly ConcurrentDictionary<Address, bool> _reachable = new();
     private readonly ConcurrentDictionary<Address, TaskCompletionSource> _nextChanges = new();
     private volatile int _timeoutMultiplier = 1;
@@ -164,6 +166,8 @@ internal sealed class PeerDirectory
         lock (_lock)
         {
             _peers[peer.Address] = [.. _peers.GetValueOrDefault(peer.Address, []), peer];
+            if (peer.Member >= 0)
+                _memberVersions[peer.Member] = peer.Version;
             if (peer.Version < VersionRange.Supported.Max)
                 _olderPeers.Add(peer);
         }
@@ -182,11 +186,29 @@ internal sealed class PeerDirectory
         {
             foreach (var peer in _olderPeers)
             {
-                var isMember = peer.Member >= 0 || OtherCellMembers.Contains((peer.Address.Host!, peer.Address.Port ?? 0));
+                var isMember = peer.Member >= 0 || OtherCellMembers.Contains(GetEndpoint(peer.Address));
                 if (isMember && peer.Version < version)
                     return false;
             }
             return true;
+        }
+    }
+
+    /// <summary>
+    /// Returns true if every member has supported a protocol version in its latest session. Unlike <see cref="DoMembersSupport"/>,
+    /// this also covers a member that is down, and that could return with an older version.
+    /// </summary>
+    /// <param name="version">The protocol version.</param>
+    /// <param name="members">The IDs of the other members of this cell.</param>
+    public bool HaveAllMembersSupported(byte version, IEnumerable<int> members)
+    {
+        lock (_lock)
+        {
+            var connected = _peers.ToLookup(claims => GetEndpoint(claims.Key), claims => claims.Value[^1].Version);
+            return members.All(member => _memberVersions.GetValueOrDefault(member) >= version)
+                && OtherCellMembers.All(other =>
+                    connected[other].FirstOrDefault(_departedOtherCellVersions.GetValueOrDefault(other)) >= version
+                );
         }
     }
 
@@ -202,10 +224,14 @@ internal sealed class PeerDirectory
             _ = Task.Delay(ClaimRetention).ContinueWith(_ => RemoveClaim(peer), TaskScheduler.Default);
     }
 
+    private static (string Host, int Port) GetEndpoint(Address address) => (address.Host!, address.Port ?? 0);
+
     private void RemoveClaim(PeerIdentity peer)
     {
         lock (_lock)
         {
+            if (OtherCellMembers.Contains(GetEndpoint(peer.Address)))
+                _departedOtherCellVersions[GetEndpoint(peer.Address)] = peer.Version;
             _olderPeers.RemoveAll(older => ReferenceEquals(older, peer));
             var others = Array.FindAll(_peers.GetValueOrDefault(peer.Address, []), claim => !ReferenceEquals(claim, peer));
             if (others.Length > 0)

@@ -36,7 +36,13 @@ internal sealed class GroupExecutor(ServerContext server)
         Pages = new ClockCache<PageAddress, TreeNode>(server.Node.Settings.Memory.PageBytes),
         Guesses = new(new ClockCache<Key, Record>(server.Node.Settings.Memory.GuessBytes)),
         GetGrowthBudgetBytes = () => server.Node.CellSpace.GrowthBudgetBytes,
-        AllowsWideCommits = () => PeerDirectory.For(server.Node.System).DoMembersSupport(CommitRecord.WideVersion),
+        AllowsWideCommits = () =>
+            PeerDirectory
+                .For(server.Node.System)
+                .HaveAllMembersSupported(
+                    CommitRecord.WideVersion,
+                    server.Node.Configuration.Votes.AllMembers.Without(server.Node.Settings.Self)
+                ),
     };
 
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
