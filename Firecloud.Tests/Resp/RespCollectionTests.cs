@@ -55,8 +55,6 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
             $"RPUSH list fits {tooLong}",
             $"LSET list 0 {tooLong}",
             $"HSET new f {tooLong}",
-            "RENAME large list",
-            "COPY large new",
             "SUNIONSTORE list large",
             "SORT large ALPHA STORE list",
             $"ZUNIONSTORE list 500{repeats}",
@@ -75,6 +73,31 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
         Assert.Equal("[\"other\"]", await RunAsync(client, $"SDIFF small{repeats}"));
         Assert.Equal(":3", await RunAsync(client, $"SINTERCARD 500{repeats} LIMIT 3"));
         Assert.Equal(":0", await RunAsync(client, "RENAMENX large list"));
+
+        // A copy does not hold its pages in memory, so the limit does not apply to it.
+        Assert.Equal(
+            [":1", "+OK", ":1200"],
+            await client.PipelineAsync(["COPY", "large", "c"], ["RENAME", "c", "list"], ["SINTERCARD", "2", "large", "list"])
+        );
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Large_sorted_set_can_be_stored_renamed_and_trimmed_with_the_default_limits()
+    {
+        const string Limits = "firecloud { limits.transaction = 16 MiB, request-timeout = 60 s }";
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 256 MiB", Limits, [1]);
+        await using var client = await cluster.ConnectAsync();
+        foreach (var numbers in Enumerable.Range(0, 20_000).Chunk(5000))
+            await client.ExecuteAsync(["ZADD", "a", .. numbers.SelectMany(i => new[] { $"{i}", GetMember(i) })]);
+
+        // Each of the two indexes has 20 MB.
+        Assert.Equal(":20000", await RunAsync(client, "ZRANGESTORE b a 0 -1"));
+        Assert.Equal("+OK", await RunAsync(client, "RENAME b c"));
+        Assert.Equal(":8000", await RunAsync(client, "ZREMRANGEBYSCORE c -inf 7999"));
+        Assert.Equal("[nil, \"8000\"]", await client.ExecuteAsync("ZMSCORE", "c", GetMember(7999), GetMember(8000)));
+        Assert.Equal(":12000", await RunAsync(client, "ZINTERCARD 2 a c"));
+
+        static string GetMember(int number) => $"{number}".PadRight(1000, 'x');
     }
 
     [Theory]
