@@ -44,6 +44,9 @@ internal sealed class CellWatch : IDisposable
     /// <summary>Gets a value indicating whether the last request to the cell has failed.</summary>
     public bool IsFailing => _nodes.LastError.Length > 0;
 
+    /// <summary>Gets a value indicating whether all events of the cell's first response have been returned.</summary>
+    public bool HasCaughtUp { get; private set; }
+
     /// <summary>Starts the next long poll or key read unless one is in progress, and returns its task.</summary>
     public Task StartStep()
     {
@@ -61,7 +64,7 @@ internal sealed class CellWatch : IDisposable
     /// <summary>
     /// Processes the completed long poll or key read, and returns the events to deliver. Rethrows the exception if it failed.
     /// </summary>
-    public async ValueTask<List<WatchEvent>> EndStepAsync(WatchCoverage coverage)
+    public async ValueTask<List<WatchEvent>> EndStepAsync(WatchCoverage coverage, ResumeTokens tokens)
     {
         var request = _request;
         var read = _read;
@@ -78,7 +81,10 @@ internal sealed class CellWatch : IDisposable
         foreach (var (key, result) in read is null ? [] : await read.ConfigureAwait(false))
             events.Add(WatchReads.CreateEvent(key, result) with { SkippedExpirations = _reader.OnRead(key, result, nowMs) });
         if (_batches.Count == 0)
-            AttachToken(coverage, events);
+        {
+            HasCaughtUp = true;
+            AttachToken(coverage, tokens, events);
+        }
         else if (events.Count > 0)
         {
             _heldBack = events[^1];
@@ -134,13 +140,13 @@ internal sealed class CellWatch : IDisposable
         bool IsInScope(Key key) => _options.Scope?.Contains(key) != false;
     }
 
-    private void AttachToken(WatchCoverage coverage, List<WatchEvent> events)
+    private void AttachToken(WatchCoverage coverage, ResumeTokens tokens, List<WatchEvent> events)
     {
         if (_token is null)
             return;
         coverage.SetToken(Cell, _token);
         _token = null;
         if (events.Count > 0)
-            events[^1] = events[^1] with { ResumeToken = FirecloudWatches.FormatToken(coverage) };
+            events[^1] = events[^1] with { ResumeToken = tokens.Issue() };
     }
 }

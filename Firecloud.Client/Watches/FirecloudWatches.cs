@@ -55,10 +55,6 @@ internal static class FirecloudWatches
         }
     }
 
-    /// <summary>Returns the resume token for the events delivered so far, or null if there is none.</summary>
-    public static string? FormatToken(WatchCoverage coverage) =>
-        coverage.CreateResumeToken() is { } parts ? WatchTokens.Format(parts) : null;
-
     private static async Task<WatchEventStream> ConnectAsync(
         StoreOperations store,
         WatchRequest request,
@@ -67,7 +63,7 @@ internal static class FirecloudWatches
     )
     {
         request = request with { Filter = options.Scope?.GetWatchFilter(request.Prefix) ?? [] };
-        var resumeAfter = WatchTokens.Parse(options.ResumeAfter);
+        var resumeAfter = WatchTokens.Parse(request, options.ResumeAfter);
         var monitor = new StallMonitor(store, request, options.OnStall);
         var seeds = new NodeFailover(store, cell: 0, WatchReads.AttemptTimeout);
         await monitor.WaitAsync(seeds.ConnectAsync(request, stop), () => seeds.LastError).ConfigureAwait(false);

@@ -10,10 +10,13 @@ public enum WatchEventKind
     /// </summary>
     Set = 1,
 
-    /// <summary>A key was deleted or has expired.</summary>
+    /// <summary>A key was deleted or has expired. See <see cref="WatchEvent.HasExpired"/>.</summary>
     Deleted = 2,
 
-    /// <summary>The watch has delivered the existing state. All following events are changes.</summary>
+    /// <summary>
+    /// The watch has delivered the existing keys, or the changes since its resume token. All following events are changes. A
+    /// watch that sets <see cref="WatchOptions.ResumeAfter"/> also repeats this event to deliver a newer token.
+    /// </summary>
     CaughtUp = 3,
 
     /// <summary>
@@ -36,11 +39,17 @@ public readonly record struct WatchEvent(WatchEventKind Kind, StoreKey Key, Entr
     /// </summary>
     public string? ResumeToken { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether a Deleted event was caused by an expiration. The cluster keeps the cause for about five
+    /// seconds, so the value is false for an earlier expiration that a resumed watch reports.
+    /// </summary>
+    public bool HasExpired { get; init; }
+
     /// <summary>Gets the version of the value or of the deletion, or none if the version is not known.</summary>
     internal RecordVersion Version { get; init; }
 
-    /// <summary>Gets a value indicating whether a Deleted event was caused by an expiration.</summary>
-    internal bool HasExpired { get; init; }
+    /// <summary>Gets a value indicating whether a CaughtUp event only delivers a newer resume token.</summary>
+    internal bool OnlyRenewsToken { get; init; }
 
     /// <summary>Gets the number of expirations of the key that preceded this event, and that no other event reports.</summary>
     internal int SkippedExpirations { get; init; }

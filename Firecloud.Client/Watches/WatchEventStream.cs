@@ -1,7 +1,6 @@
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Watch;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Watches;
 
@@ -17,19 +16,16 @@ internal sealed class WatchEventStream : IDisposable
     // from the cluster cannot report that its shards have moved.
     private static readonly TimeSpan IdleMapCheckInterval = TimeSpan.FromSeconds(1);
 
-    // The resume token of gap events and of the events that list existing keys. Resuming from this token always produces a gap
-    // event, so a caller that was interrupted during the listing cannot silently miss keys.
-    private static readonly string GapToken = WatchTokens.Format([new CellToken(0, WatchedShards.Unmoved, new WatchToken([]))]);
-
     private readonly StoreOperations _store;
     private readonly WatchRequest _request;
     private readonly WatchOptions _options;
     private readonly WatchCoverage _coverage;
+    private readonly ResumeTokens _tokens;
     private readonly StallMonitor _monitor;
     private readonly PartialStalls _stalls;
     private readonly CancellationToken _stop;
     private readonly List<CellWatch> _cells = [];
-    private bool _isFirst;
+    private bool _hasCaughtUp;
     private (TaskCompletionSource<bool> End, Task Monitor)? _wait; // Reports a stall if resynchronization is delayed.
     private Task _idleMapCheck = Task.CompletedTask;
 
@@ -47,9 +43,9 @@ internal sealed class WatchEventStream : IDisposable
         _stalls = new PartialStalls(options.OnStall);
         _options = options with { OnStall = _stalls.OnStall };
         _coverage = coverage;
+        _tokens = new ResumeTokens(request, coverage);
         _monitor = monitor;
         _stop = stop;
-        _isFirst = options.ResumeAfter is null;
     }
 
     public async IAsyncEnumerable<WatchEvent> ReadEventsAsync()
@@ -64,7 +60,6 @@ internal sealed class WatchEventStream : IDisposable
                 _wait = null;
                 await foreach (var next in ReadAllAsync().ConfigureAwait(false))
                     yield return next;
-                _isFirst = false;
                 await ReportProgressAsync().ConfigureAwait(false);
             }
             if (partialStall is not null)
@@ -72,13 +67,15 @@ internal sealed class WatchEventStream : IDisposable
             await WaitForStepAsync().ConfigureAwait(false);
             foreach (var cell in _cells.FindAll(cell => cell.Step!.IsCompleted))
             {
-                foreach (var next in await cell.EndStepAsync(_coverage).ConfigureAwait(false))
+                foreach (var next in await cell.EndStepAsync(_coverage, _tokens).ConfigureAwait(false))
                     yield return next;
                 if (_options.ReportsPartialStalls && IsServing(cell))
                     _stalls.OnServed();
                 if (!_coverage.NeedsFullRead)
                     await ReportProgressAsync().ConfigureAwait(false);
             }
+            if (IsCaughtUpDue())
+                yield return CatchUp(onlyRenewsToken: _hasCaughtUp);
         }
     }
 
@@ -91,6 +88,22 @@ internal sealed class WatchEventStream : IDisposable
         _coverage is { NeedsFullRead: true, IsCovered: true }
             ? _options.OnlyChanges || !_cells.Exists(cell => cell.IsFailing)
             : _options.OnlyChanges && isStalled && _coverage.HasUnreportedGap;
+
+    // A resumed watch catches up without a listing. A quiet watch repeats the event, because only an event can carry a token.
+    private bool IsCaughtUpDue() =>
+        _hasCaughtUp
+            ? _options.IsResumable && _tokens.IsOutdated
+            : !_coverage.NeedsFullRead && _cells.TrueForAll(cell => cell.HasCaughtUp);
+
+    private WatchEvent CatchUp(bool onlyRenewsToken)
+    {
+        _hasCaughtUp = true;
+        return new WatchEvent(WatchEventKind.CaughtUp, default, null)
+        {
+            ResumeToken = _tokens.Issue(),
+            OnlyRenewsToken = onlyRenewsToken,
+        };
+    }
 
     private void FollowCells()
     {
@@ -108,23 +121,20 @@ internal sealed class WatchEventStream : IDisposable
     {
         var maySeeOlderStates = _coverage.OnFullRead();
         _cells.ForEach(cell => cell.OnFullRead(_coverage));
-        if (!_isFirst)
-            yield return new WatchEvent(WatchEventKind.Gap, default, null) { ResumeToken = GapToken };
+        if (_hasCaughtUp || _options.ResumeAfter is not null)
+            yield return new WatchEvent(WatchEventKind.Gap, default, null) { ResumeToken = _tokens.Gap };
         if (!_options.OnlyChanges)
         {
             var listing = WatchReads.ListAsync(_store, _monitor, _request, _options.Scope, _stop);
             await foreach (var (key, result) in listing.Where(read => read.Result.Value is not null).ConfigureAwait(false))
                 yield return WatchReads.CreateEvent(key, result) with
                 {
-                    ResumeToken = GapToken,
+                    ResumeToken = _tokens.Gap,
                 };
         }
         if (maySeeOlderStates)
             _cells.ForEach(cell => cell.OnListed());
-        yield return new WatchEvent(WatchEventKind.CaughtUp, default, null)
-        {
-            ResumeToken = FirecloudWatches.FormatToken(_coverage),
-        };
+        yield return CatchUp(onlyRenewsToken: false);
     }
 
     private async Task WaitForStepAsync()

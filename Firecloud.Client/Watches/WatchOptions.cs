@@ -14,9 +14,28 @@ public sealed record WatchOptions
 
     /// <summary>
     /// Gets the <see cref="WatchEvent.ResumeToken"/> from which to resume, or null to start a new watch. A resumed watch delivers
-    /// the changes since that event, or a <see cref="WatchEventKind.Gap"/> if those changes are no longer available.
+    /// the changes since that event and then <see cref="WatchEventKind.CaughtUp"/>. It delivers a
+    /// <see cref="WatchEventKind.Gap"/> if those changes are no longer available.
     /// </summary>
-    public string? ResumeAfter { get; init; }
+    /// <remarks>
+    /// Set this property even while you have no token yet. The watch then repeats <see cref="WatchEventKind.CaughtUp"/> with a
+    /// new token whenever the writes of other keys have outdated the last one.
+    /// </remarks>
+    public string? ResumeAfter
+    {
+        get;
+        init
+        {
+            field = value;
+            IsResumable = true;
+        }
+    }
+
+    /// <summary>
+    /// Gets a value indicating whether the application uses resume tokens. Other applications receive no events that only renew
+    /// the token, because they may take every CaughtUp event for the end of a listing.
+    /// </summary>
+    internal bool IsResumable { get; private init; }
 
     /// <summary>
     /// Gets a callback that receives an error message every 6 s while no node serves the watch. If the callback throws, the watch

@@ -176,7 +176,7 @@ internal static class WatchCodec
         return new WatchResponse(channel, upTo, token, (flags & IsNewChannel) != 0, missed, states) { Fingerprint = fingerprint };
     }
 
-    /// <summary>Writes a watch resume token in binary form. The text form of a token encodes the same bytes.</summary>
+    /// <summary>Writes a watch resume token in binary form. The text form of a token contains the same bytes.</summary>
     public static void Write(ByteWriter writer, WatchToken token)
     {
         writer.WriteInt32(token.Positions.Count);

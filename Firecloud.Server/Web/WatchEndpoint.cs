@@ -194,8 +194,11 @@ internal sealed class WatchEndpoint
 
     private static ReadOnlyMemory<byte> FormatEvent(in WatchEvent watchEvent)
     {
-        using var output = new MemoryStream();
         var id = watchEvent.ResumeToken is null ? "" : $"id: {watchEvent.ResumeToken}\n";
+        // A message without data changes the client's last event ID, but raises no event.
+        if (watchEvent.OnlyRenewsToken)
+            return Encoding.UTF8.GetBytes($"{id}\n");
+        using var output = new MemoryStream();
         var name = watchEvent.Stall is null ? watchEvent.Kind.ToString().ToLowerInvariant() : "stalled";
         output.Write(Encoding.UTF8.GetBytes($"{id}event: {name}\ndata: "));
         using (var json = new Utf8JsonWriter(output))
@@ -210,6 +213,8 @@ internal sealed class WatchEndpoint
                 else
                     json.WriteBase64String("keyBase64", key);
             }
+            if (watchEvent.HasExpired)
+                json.WriteBoolean("expired", true);
             if (watchEvent.Entry is { } entry)
             {
                 if (entry.Type != EntryType.String)

@@ -123,7 +123,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
 
         await using var stranded = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(5)], options);
         await stranded.GetAsync(staying);
-        await UntilWatchIsSettledAsync(watch, client, moving);
+        await UntilWatchIsSettledAsync(watch, client, "k", moving);
         await Task.WhenAll(TestCells.GetNodes(1).Select(cluster.CrashAsync));
         await client.PutAsync(staying, "one cell is down");
         await watch.UntilValueAsync("one cell is down");
@@ -162,13 +162,14 @@ public sealed class CellClientTests(ITestOutputHelper output)
 
     // Waits until the watch has processed the end of the last shard move, that is, until a resume token matches the final cluster
     // map.
-    private static async Task UntilWatchIsSettledAsync(RecordedWatch watch, FirecloudClient client, string key)
+    private static async Task UntilWatchIsSettledAsync(RecordedWatch watch, FirecloudClient client, string prefix, string key)
     {
         await Polling.UntilAsync(() => !client.Nodes.Map!.IsMoving(0), "the client knows that the move has ended");
         var expected = WatchedShards.GetFingerprints(client.Nodes.Map, new Key(key)).Keys.Single();
         var fingerprint = WatchedShards.GetFingerprint(client.Nodes.Map, expected, null);
+        var request = new WatchRequest(Make.Bytes(prefix), 0, 0, null);
         await watch.UntilAsync(
-            () => watch.Events.Any(e => WatchTokens.Parse(e.ResumeToken).Any(part => part.Fingerprint == fingerprint)),
+            () => watch.Events.Any(e => WatchTokens.Parse(request, e.ResumeToken).Any(part => part.Fingerprint == fingerprint)),
             "the listing after the move"
         );
     }
@@ -200,7 +201,10 @@ public sealed class CellClientTests(ITestOutputHelper output)
         await client.PutAsync(moving, "missed in cell 1");
         await using var resumed = new RecordedWatch(client.WatchAsync("k", new() { ResumeAfter = caughtUp.ResumeToken }));
         await Task.WhenAll(resumed.UntilValueAsync("missed in cell 0"), resumed.UntilValueAsync("missed in cell 1"));
-        Assert.All(resumed.Events, e => Assert.Equal(WatchEventKind.Set, e.Kind));
+        await resumed.UntilCaughtUpAsync();
+        var missed = resumed.Events.TakeWhile(e => e.Kind != WatchEventKind.CaughtUp).Select(e => e.Entry?.Text);
+        Assert.Superset(new HashSet<string?> { "missed in cell 0", "missed in cell 1" }, missed.ToHashSet());
+        Assert.All(resumed.Events, e => Assert.True(e.Kind is WatchEventKind.Set or WatchEventKind.CaughtUp, $"{e}"));
     }
 
     private static async Task AssertServersAsync(InProcessCluster cluster, string staying, string moving)

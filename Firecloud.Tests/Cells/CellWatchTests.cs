@@ -61,17 +61,19 @@ public sealed class CellWatchTests
     [Fact]
     public void Coverage_resumes_without_a_full_read_only_if_no_shard_has_moved()
     {
-        var text = WatchTokens.Format(StartWatch(Sealed).CreateResumeToken()!);
-        var resumed = new WatchCoverage(null, Sealed, WatchTokens.Parse(text));
+        var watch = new WatchRequest([], 0, 0, null);
+        var text = WatchTokens.Format(watch, StartWatch(Sealed).CreateResumeToken()!);
+        var resumed = new WatchCoverage(null, Sealed, WatchTokens.Parse(watch, text));
         Assert.False(resumed.NeedsFullRead);
         Assert.Equal(Token.Positions, resumed.GetToken(1)!.Positions);
-        Assert.True(new WatchCoverage(null, Sealed.Release(0), WatchTokens.Parse(text)).NeedsFullRead);
-        Assert.Throws<ArgumentException>(() => WatchTokens.Parse(text[..^4]));
-        Assert.Throws<ArgumentException>(() => WatchTokens.Parse(WatchTokens.Format([new(1, 1, Token), new(1, 1, Token)])));
+        Assert.True(new WatchCoverage(null, Sealed.Release(0), WatchTokens.Parse(watch, text)).NeedsFullRead);
+        Assert.Throws<ArgumentException>(() => WatchTokens.Parse(watch, text[..^4]));
+        var repeatsCell = WatchTokens.Format(watch, [new(1, 1, Token), new(1, 1, Token)]);
+        Assert.Throws<ArgumentException>(() => WatchTokens.Parse(watch, repeatsCell));
 
-        var single = WatchTokens.Format(StartWatch(Unmoved).CreateResumeToken()!);
-        Assert.Equal("AQAKAAAAAAAAAAM", single);
-        Assert.True(new WatchCoverage(null, Sealed, WatchTokens.Parse(single)).NeedsFullRead);
+        var single = WatchTokens.Format(watch, StartWatch(Unmoved).CreateResumeToken()!);
+        Assert.Equal("fwIAAAAAAAAAAAABAAoAAAAAAAAAA_____8HwpTTOAWABi0A", single);
+        Assert.True(new WatchCoverage(null, Sealed, WatchTokens.Parse(watch, single)).NeedsFullRead);
     }
 
     [Fact]

@@ -144,7 +144,7 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
         async Task<List<WatchEvent>> RunStepAsync()
         {
             await cell.StartStep().WaitAsync(Timeout);
-            return await cell.EndStepAsync(coverage);
+            return await cell.EndStepAsync(coverage, new ResumeTokens(request, coverage));
         }
     }
 

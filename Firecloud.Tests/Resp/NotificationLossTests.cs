@@ -166,7 +166,7 @@ public sealed class NotificationLossTests
         await using var cluster = await InProcessCluster.StartAsync([1], Http);
         var web = await cluster.StartWebServerAsync(0);
         using var http = new HttpClient { Timeout = Timeout };
-        var unknown = Firecloud.Protocol.Wire.WatchTokens.Format([new(0, 0, new([new(0, 1, 0)]))]);
+        var unknown = Firecloud.Protocol.Wire.WatchTokens.Format(new([], 0, 0, null), [new(0, 0, new([new(0, 1, 0)]))]);
         var gap = await ReadAsync($"after={unknown}", 2);
         Assert.Equal("event: gap", gap[1]);
         Assert.Equal("event: gap", (await ReadAsync($"after={gap[0]["id: ".Length..]}", 2))[1]);

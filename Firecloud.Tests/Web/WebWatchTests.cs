@@ -148,6 +148,29 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         Assert.Contains("event: caughtup", await ReadEventAsync(resumed), StringComparison.Ordinal);
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public async Task Quiet_watch_sends_a_new_ID_without_an_event_that_only_the_same_prefix_accepts()
+    {
+        using var events = new StreamReader(await (await WatchAsync("ann", "?prefix=quiet")).Content.ReadAsStreamAsync());
+        Assert.Contains("event: caughtup", await ReadEventAsync(events), StringComparison.Ordinal);
+        await using var client = FirecloudClient.For(_cluster.System(0));
+
+        await client.PutManyAsync(Enumerable.Range(0, 1500).Select(i => KeyValuePair.Create($"other/{i}", "x")));
+
+        var renewal = await ReadEventAsync(events);
+        Assert.Matches(@"^id: \S+$", renewal);
+        var token = renewal["id: ".Length..];
+        Assert.Equal(HttpStatusCode.BadRequest, (await WatchAsync("ann", $"?prefix=other&after={token}")).StatusCode);
+        var response = await WatchAsync("ann", $"?prefix=quiet&after={token}");
+        using var resumed = new StreamReader(await response.Content.ReadAsStreamAsync());
+        Assert.Contains("event: caughtup", await ReadEventAsync(resumed), StringComparison.Ordinal);
+        await client.PutAsync("quiet", "x", Expiry.After(TimeSpan.FromMilliseconds(1)));
+        var change = await ReadEventAsync(resumed);
+        while (change.Contains("event: set", StringComparison.Ordinal))
+            change = await ReadEventAsync(resumed);
+        Assert.EndsWith("""event: deleted data: {"key":"quiet","expired":true}""", change, StringComparison.Ordinal);
+    }
+
     [Fact]
     public async Task Watch_endpoint_limits_each_user_to_half_of_the_available_watches()
     {

@@ -45,6 +45,8 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
 
     private Key[] Keys => _isExactKey ? simulation.Keys[..1] : simulation.Keys;
 
+    private WatchRequest Request => new(_isExactKey ? Keys[0].Bytes : [], 0, 0, null) { IsExactKey = _isExactKey };
+
     private long NowMs => simulation.NowMs;
 
     public void Step()
@@ -58,7 +60,7 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
         var hasSettled = simulation.IsHealed && _map.Includes(simulation.Cells!.Map) && _map.Shards.All(at => at.Source is null);
         if (NowMs < _stoppedUntilMs && !hasSettled)
             return;
-        _coverage ??= new(_isExactKey ? Keys[0] : null, _map, WatchTokens.Parse(_token), simulation.Rules)
+        _coverage ??= new(_isExactKey ? Keys[0] : null, _map, WatchTokens.Parse(Request, _token), simulation.Rules)
         {
             OnlyChanges = _onlyChanges,
         };
@@ -84,10 +86,7 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
         coverage.SetMap(_map);
         _followers.RemoveAll(follower => !coverage.Cells.Contains(follower.Cell));
         foreach (var cell in coverage.Cells.Where(cell => !_followers.Exists(follower => follower.Cell == cell)))
-        {
-            var request = new WatchRequest(_isExactKey ? Keys[0].Bytes : [], 0, 0, coverage.GetToken(cell));
-            _followers.Add(new Follower(cell, new WatchReader(request with { IsExactKey = _isExactKey })));
-        }
+            _followers.Add(new Follower(cell, new WatchReader(Request with { Token = coverage.GetToken(cell) })));
         // A server-side watch does not wait for a stalled cell. Simulate this at random, because any cell may appear stalled.
         var maySkip = _onlyChanges && _skipsStalledCells;
         if (coverage.IsCovered ? coverage.NeedsFullRead : maySkip && coverage.HasUnreportedGap && _random.OneIn(20))
@@ -177,7 +176,7 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
     }
 
     private void SaveToken(WatchCoverage coverage) =>
-        _token = coverage.CreateResumeToken() is { } parts ? WatchTokens.Format(parts) : _token;
+        _token = coverage.CreateResumeToken() is { } parts ? WatchTokens.Format(Request, parts) : _token;
 
     private void Deliver(Key key, RecordVersion version, byte[]? value)
     {
