@@ -79,7 +79,11 @@ internal sealed class CellWatch : IDisposable
             OnResponse(response, coverage, events, arrivedMs);
         }
         foreach (var (key, result) in read is null ? [] : await read.ConfigureAwait(false))
-            events.Add(WatchReads.CreateEvent(key, result) with { SkippedExpirations = _reader.OnRead(key, result, nowMs) });
+        {
+            var skippedExpirations = _reader.OnRead(key, result, nowMs);
+            if (!_reader.IsBeingCreated(key, result))
+                events.Add(WatchReads.CreateEvent(key, result) with { SkippedExpirations = skippedExpirations });
+        }
         if (_batches.Count == 0)
         {
             HasCaughtUp = true;

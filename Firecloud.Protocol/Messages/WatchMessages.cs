@@ -47,6 +47,15 @@ internal readonly record struct Change(Key Key, RecordVersion Version)
 {
     /// <summary>Gets a value indicating whether the record has replaced a value that had expired.</summary>
     public bool ReplacesExpiredValue { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether the record is known to have a value. The value is false for a deletion, for a lock whose
+    /// transaction may delete the key, and for every entry of a member with protocol version 11.
+    /// </summary>
+    public bool HasValue { get; init; }
+
+    /// <summary>Gets a value indicating whether the record may have removed a value.</summary>
+    public bool MayRemoveValue => !HasValue || ReplacesExpiredValue;
 }
 
 /// <summary>
@@ -106,6 +115,12 @@ internal sealed record WatchResponse(
     /// cell serves all watched shards and none has ever moved.
     /// </summary>
     public ulong Fingerprint { get; init; }
+
+    /// <summary>
+    /// Gets the number of keys at the start of <see cref="Missed"/> that have not been deleted since the resume token. If such a
+    /// key has no record, its first write is still in flight.
+    /// </summary>
+    public int UndeletedCount { get; init; }
 }
 
 /// <summary>The state of a watched key at some point after a change.</summary>

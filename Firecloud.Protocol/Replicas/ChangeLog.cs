@@ -99,7 +99,12 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
         var isUnchanged = isCopyFromOtherCell || KeepsState(record, before);
         if (isUnchanged && !isLockFromOtherCell)
             return;
-        _changes.Add(new Change(key, record.Version) { ReplacesExpiredValue = ReplacesExpiredValue(record, before) });
+        var change = new Change(key, record.Version)
+        {
+            ReplacesExpiredValue = ReplacesExpiredValue(record, before),
+            HasValue = record is { Value: not null, Lock: null },
+        };
+        _changes.Add(change);
         var max = _nowMs - _lastPolledMs < FullRetentionAfterPollMs ? limits.MaxEntries : limits.LookBack;
         while (_changes.Count > max)
             _changes.RemoveFirst();

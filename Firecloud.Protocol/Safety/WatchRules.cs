@@ -13,6 +13,13 @@ internal class WatchRules
     public virtual bool IsSettled(RecordVersion chosen, RecordVersion accepted) => chosen >= accepted;
 
     /// <summary>
+    /// Returns true if a watch reports a key as deleted after a read has found no value. This requires a reported value or a
+    /// logged deletion, because the read may otherwise just precede the write that creates the key. Mutation tests cover this
+    /// rule with the mutant ReportNewKeyAsDeleted.
+    /// </summary>
+    public virtual bool IsDeleted(bool hasReportedValue, bool hasLoggedDeletion) => hasReportedValue || hasLoggedDeletion;
+
+    /// <summary>
     /// Returns true if a watch is guaranteed to have missed no change. This requires the node to follow the complete change logs
     /// of a quorum, because every chosen write appears in at least one of those logs. Mutation tests cover this rule with the
     /// mutant SuppressGapEvent.

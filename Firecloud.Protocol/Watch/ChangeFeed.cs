@@ -34,6 +34,9 @@ internal sealed class PendingKey(Key key)
 
     public bool IsSettled { get; set; }
 
+    /// <summary>Gets or sets a value indicating whether one of the key's log entries may have removed a value.</summary>
+    public bool HasLoggedDeletion { get; set; }
+
     /// <summary>Gets or sets the versions that have replaced an expired value and are not reported yet, or null.</summary>
     public HashSet<RecordVersion>? Expirations { get; set; }
 

@@ -75,6 +75,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         }
         if (isNewExpiration)
             (pending.Expirations ??= []).Add(change.Version);
+        pending.HasLoggedDeletion |= change.MayRemoveValue;
         pending.LastEntryMs = Math.Max(pending.LastEntryMs, receivedMs);
         if (!pending.IsReadPending)
             QueueRead(pending);
@@ -107,25 +108,20 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         if (result.Kind == ResultKind.Done)
         {
             // If a logged key has no record, either its tombstone was purged or its first write has not reached a quorum yet. The
-            // two cases look the same, so give up after PollAbsentMs. No change is lost: if the write reaches a quorum later,
-            // another member logs it, and that entry triggers a new read.
-            var isAbandoned = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
+            // read cannot tell, so give up after PollAbsentMs. No change is lost: if the write reaches a quorum later, another
+            // member logs it, and that entry triggers a new read.
+            var isAbandoned = result.Chosen.IsNone && IsOverdue(pending);
             var isSettled = isAbandoned || rules.IsSettled(result.Chosen, pending.NewestVersion);
-            state = RecordState(pending, result, isAbandoned);
+            state = IsBeingCreated(pending, result) ? null : RecordState(pending, result, isAbandoned);
             if (isSettled)
             {
                 pending.IsSettled = true;
                 _pending.Remove(key);
-                var published = _published[key];
-                _published[key] = isAbandoned
-                    ? published with
-                    {
-                        Abandoned = pending.NewestVersion,
-                    }
-                    : published with
-                    {
-                        Chosen = result.Chosen,
-                    };
+                var published = _published.GetValueOrDefault(key);
+                if (isAbandoned)
+                    Remember(key, published with { Abandoned = pending.NewestVersion });
+                else
+                    Remember(key, published with { Chosen = result.Chosen });
                 return state;
             }
         }
@@ -197,6 +193,31 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         _readQueue.Enqueue(pending);
     }
 
+    private static bool IsOverdue(PendingKey pending) => pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
+
+    // Returns true if a read has found no value only because it preceded the write that creates the key.
+    private bool IsBeingCreated(PendingKey pending, in OperationResult result)
+    {
+        if (result.Value is not null || result.HasExpired || result.Chosen >= pending.NewestVersion)
+            return false;
+        // A member may have copied the newer write without ever storing this tombstone, and that write may never be chosen. A
+        // purged tombstone needs no such exception, because every member has stored it.
+        if (!result.Chosen.IsNone && IsOverdue(pending))
+            return false;
+        return !rules.IsDeleted(_published.GetValueOrDefault(pending.Key).Exists, pending.HasLoggedDeletion);
+    }
+
+    private void Remember(Key key, in PublishedState state)
+    {
+        if (!_published.ContainsKey(key))
+            _publishedOrder.Add(key);
+        _published[key] = state;
+        if (_publishedOrder.Count <= MaxPublishedKeys)
+            return;
+        _published.Remove(_publishedOrder[_publishedOrder.First]);
+        _publishedOrder.RemoveFirst();
+    }
+
     // Returns the key state to publish to watchers and remembers it. Returns null if they already have this state or a newer one.
     private WatchedState? RecordState(PendingKey pending, in OperationResult result, bool isAbandoned)
     {
@@ -210,21 +231,8 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         var isRepeated = isKnown && published.Exists == exists && published.Version == version && !isAbandoned;
         if (isRepeated && expirations == 0)
             return null;
-        if (!isKnown)
-        {
-            _publishedOrder.Add(key);
-            if (_publishedOrder.Count > MaxPublishedKeys)
-            {
-                _published.Remove(_publishedOrder[_publishedOrder.First]);
-                _publishedOrder.RemoveFirst();
-            }
-        }
-        _published[key] = published with
-        {
-            Version = version,
-            Exists = exists,
-            LastExpiration = result.HasExpired ? version : RecordVersion.Max(published.LastExpiration, lastExpiration),
-        };
+        lastExpiration = result.HasExpired ? version : RecordVersion.Max(published.LastExpiration, lastExpiration);
+        Remember(key, published with { Version = version, Exists = exists, LastExpiration = lastExpiration });
         var value = result.Value?.Length <= WatchedState.MaxInlineValueBytes ? result.Value : null;
         return new WatchedState(key, version, exists, value, result.ExpiresAt)
         {

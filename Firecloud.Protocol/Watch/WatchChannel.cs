@@ -151,13 +151,13 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     }
 
     /// <summary>Returns the keys that were published at or after the given position.</summary>
-    public HashSet<Key> KeysFrom(long position)
+    public MissedKeys KeysFrom(long position)
     {
-        var keys = new HashSet<Key>();
+        var keys = new MissedKeys();
         for (; position < Next; position++)
         {
             if (_states[position] is { } state)
-                keys.Add(state.Key);
+                keys.Add(state.Key, mayBeDeleted: true); // The key has or had a record, unless its deletion was published.
         }
         return keys;
     }

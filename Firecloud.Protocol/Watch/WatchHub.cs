@@ -66,9 +66,6 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private const long StartWaitForMembersMs = 200;
     private const long StartWaitForKeysMs = 1000;
 
-    // The maximum total size of the changed keys that one response lists for a resuming watcher.
-    private const int MaxMissedKeyBytes = 1 << 20;
-
     // The number of keys that one flush examines for the starting watchers of one principal before the others must wait. A
     // request of a few bytes can resume from the oldest entry of every change log.
     private const int MaxStartKeysPerFlush = 64 << 10;
@@ -418,19 +415,17 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             channel.HasStartedWatchers = true;
             channel.PendingStarts.Remove(start);
             var missed = start.Token is null ? null : Resume(channel, start, responded);
-            _channels.Reply(
-                start.Watcher,
-                new WatchResponse(channel.Id, channel.Next, CreateToken(channel), IsNewChannel: true, missed, [])
-                {
-                    Fingerprint = channel.Fingerprint,
-                }
-            );
+            var response = new WatchResponse(channel.Id, channel.Next, CreateToken(channel), IsNewChannel: true, null, [])
+            {
+                Fingerprint = channel.Fingerprint,
+            };
+            _channels.Reply(start.Watcher, missed?.AddTo(response) ?? response);
         }
     }
 
     // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The result
     // combines the keys in the change logs of a quorum with the keys published since the watch request arrived.
-    private List<Key>? Resume(WatchChannel channel, PendingWatchStart start, MemberSet responded)
+    private MissedKeys? Resume(WatchChannel channel, PendingWatchStart start, MemberSet responded)
     {
         var covered = MemberSet.Empty;
         var keys = channel.CanContinueFrom(channel.Id, start.After) ? channel.KeysFrom(start.After) : null;
@@ -438,7 +433,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             return null;
         // Tell the watcher to read these keys itself, because this node's reads of them are still pending. Such a read may have
         // started before the watch request, so its result may be older than a value that the watcher has already seen.
-        keys.UnionWith(start.UnsettledKeys!.Where(p => !p.IsSettled).Select(p => p.Key));
+        foreach (var pending in start.UnsettledKeys!.Where(p => !p.IsSettled))
+            keys.Add(pending.Key, pending.HasLoggedDeletion);
         var counted = WatchQuorumMembers - channel.ExcludedMembers;
         foreach (var position in start.Token!.Positions.Where(p => counted.Contains(p.Member)))
         {
@@ -450,13 +446,13 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             foreach (var (_, change) in feed.EntriesFrom(position.Next))
             {
                 if (channel.Covers(change.Key))
-                    keys.Add(change.Key);
+                    keys.Add(change.Key, change.MayRemoveValue);
             }
         }
-        if (!Votes.IsQuorum(covered & responded) || keys.Sum(k => k.Length + 20L) > MaxMissedKeyBytes)
+        if (!Votes.IsQuorum(covered & responded) || !keys.FitIntoResponse)
             return null;
         channel.ExcludedMembers = MembersWhere(_ => true) - covered;
-        return [.. keys];
+        return keys;
     }
 
     private static string GetPrincipal(PendingWatchStart start) => start.Watcher.From.Principal ?? "";

@@ -22,6 +22,7 @@ internal sealed class WatchReader(WatchRequest initialRequest)
 
     // The expirations that the node has reported, less those that the watcher has. A read of the watcher can make it negative.
     private readonly Dictionary<Key, int> _unreportedExpirations = [];
+    private HashSet<Key>? _undeleted; // See WatchResponse.UndeletedCount.
     private long? _listedMs;
 
     /// <summary>Gets the next request, which the caller sends after it has read all keys required by the last response.</summary>
@@ -56,6 +57,7 @@ internal sealed class WatchReader(WatchRequest initialRequest)
             _recentReads.Remove(key);
         foreach (var (key, _) in _unreportedExpirations.Where(u => u.Value > 0 || !_recentReads.ContainsKey(u.Key)).ToArray())
             _unreportedExpirations.Remove(key);
+        _undeleted = response.UndeletedCount > 0 ? response.Missed?.Take(response.UndeletedCount).ToHashSet() : null;
         var changes = new List<WatchedState>();
         var keysToRead = new List<Key>(response.Missed ?? []);
         foreach (var state in response.States)
@@ -83,7 +85,14 @@ internal sealed class WatchReader(WatchRequest initialRequest)
         _recentReads.Clear();
     }
 
-    /// <summary>Records that the caller has read a key, and will report the result.</summary>
+    /// <summary>
+    /// Returns true if the caller must not report the result of its read, because it preceded the write that creates the key. The
+    /// node reports that write when it is chosen.
+    /// </summary>
+    public bool IsBeingCreated(Key key, in OperationResult result) =>
+        result is { Value: null, Chosen.IsNone: true } && _undeleted?.Contains(key) == true;
+
+    /// <summary>Records that the caller has read a key.</summary>
     /// <param name="key">The key that was read.</param>
     /// <param name="result">The result of the read.</param>
     /// <param name="nowMs">The time of the read on a monotonic clock, in milliseconds.</param>

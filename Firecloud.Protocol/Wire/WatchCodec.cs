@@ -15,15 +15,19 @@ internal static class WatchCodec
     private const byte IsNewChannel = 2;
     private const byte HasMissed = 4;
     private const byte HasFingerprint = 8;
-    private const byte HasExpirations = 16; // A flag of the responses to watchers and to polls of a change log.
+    private const byte HasExpirations = 16;
+    private const byte HasUndeletedCount = 32;
+    private const byte HasChangeFlags = 16; // A flag of the response to a poll of a change log.
+    private const byte ChangeReplacesExpiredValue = 1;
+    private const byte ChangeHasValue = 2;
     private const byte HasValue = 1;
     private const byte HasExpiry = 2;
     private const byte Exists = 4;
     private const byte HasExpired = 8;
     private const byte IsEvicted = 16;
 
-    // The first protocol version with the flag HasExpirations.
-    private const byte ExpirationsVersion = 12;
+    // The first protocol version with the flags HasExpirations, HasUndeletedCount and HasChangeFlags.
+    private const byte RemovalsVersion = 12;
 
     public static void Write(ByteWriter writer, ChangesRequest request)
     {
@@ -53,16 +57,15 @@ internal static class WatchCodec
         writer.WriteFixed64(response.LogId);
         writer.WriteVarint((ulong)response.AgeMs);
         writer.WriteVarint((ulong)response.After);
-        var hasExpirations =
-            response.Changes.Any(change => change.ReplacesExpiredValue) && writer.MaxVersion >= ExpirationsVersion;
-        writer.WriteByte((byte)((response.IsCaughtUp ? IsCaughtUp : 0) | (hasExpirations ? HasExpirations : 0)));
+        var hasChangeFlags = response.Changes.Any(change => GetFlags(change) != 0) && writer.MaxVersion >= RemovalsVersion;
+        writer.WriteByte((byte)((response.IsCaughtUp ? IsCaughtUp : 0) | (hasChangeFlags ? HasChangeFlags : 0)));
         writer.WriteInt32(response.Changes.Count);
         foreach (var change in response.Changes)
         {
             writer.WriteKey(change.Key);
             writer.WriteVersion(change.Version);
-            if (hasExpirations)
-                writer.WriteByte(change.ReplacesExpiredValue ? (byte)1 : (byte)0);
+            if (hasChangeFlags)
+                writer.WriteByte(GetFlags(change));
         }
     }
 
@@ -74,13 +77,17 @@ internal static class WatchCodec
         var logId = reader.ReadFixed64();
         var ageMs = ReadNonNegativeInt64(ref reader);
         var after = ReadNonNegativeInt64(ref reader);
-        var flags = reader.ReadFlags(IsCaughtUp | HasExpirations);
+        var flags = reader.ReadFlags(IsCaughtUp | HasChangeFlags);
         var changes = new Change[reader.ReadCount(3)];
         for (var i = 0; i < changes.Length; i++)
         {
-            changes[i] = new Change(reader.ReadKey(), reader.ReadVersion())
+            var key = reader.ReadKey();
+            var version = reader.ReadVersion();
+            var changeFlags = (flags & HasChangeFlags) != 0 ? reader.ReadFlags(ChangeReplacesExpiredValue | ChangeHasValue) : 0;
+            changes[i] = new Change(key, version)
             {
-                ReplacesExpiredValue = (flags & HasExpirations) != 0 && reader.ReadFlags(1) != 0,
+                ReplacesExpiredValue = (changeFlags & ChangeReplacesExpiredValue) != 0,
+                HasValue = (changeFlags & ChangeHasValue) != 0,
             };
         }
         return new ChangesResponse(from, epoch, nonce, logId, ageMs, after, changes, (flags & IsCaughtUp) != 0);
@@ -123,7 +130,8 @@ internal static class WatchCodec
     public static void Write(ByteWriter writer, WatchResponse response)
     {
         var hasExpirations =
-            response.States.Any(state => state.SkippedExpirations > 0) && writer.MaxVersion >= ExpirationsVersion;
+            response.States.Any(state => state.SkippedExpirations > 0) && writer.MaxVersion >= RemovalsVersion;
+        var hasUndeletedCount = response.UndeletedCount > 0 && writer.MaxVersion >= RemovalsVersion;
         writer.WriteFixed64(response.Channel);
         writer.WriteVarint((ulong)response.UpTo);
         writer.WriteByte(
@@ -133,6 +141,7 @@ internal static class WatchCodec
                 | (response.Missed is null ? 0 : HasMissed)
                 | (response.Fingerprint == 0 ? 0 : HasFingerprint)
                 | (hasExpirations ? HasExpirations : 0)
+                | (hasUndeletedCount ? HasUndeletedCount : 0)
             )
         );
         if (response.Fingerprint != 0)
@@ -152,13 +161,15 @@ internal static class WatchCodec
             if (hasExpirations)
                 writer.WriteInt32(state.SkippedExpirations);
         }
+        if (hasUndeletedCount)
+            writer.WriteInt32(response.UndeletedCount);
     }
 
     public static WatchResponse ReadWatchResponse(ref ByteReader reader)
     {
         var channel = reader.ReadFixed64();
         var upTo = ReadNonNegativeInt64(ref reader);
-        var flags = reader.ReadFlags(HasToken | IsNewChannel | HasMissed | HasFingerprint | HasExpirations);
+        var flags = reader.ReadFlags(HasToken | IsNewChannel | HasMissed | HasFingerprint | HasExpirations | HasUndeletedCount);
         var fingerprint = (flags & HasFingerprint) != 0 ? reader.ReadFixed64() : 0;
         if ((flags & HasFingerprint) != 0 && fingerprint == 0)
             throw new MalformedBytesException("A watch response contains the fingerprint 0, which must be omitted.");
@@ -173,7 +184,11 @@ internal static class WatchCodec
             if ((flags & HasExpirations) != 0)
                 states[i] = states[i] with { SkippedExpirations = reader.ReadInt32() };
         }
-        return new WatchResponse(channel, upTo, token, (flags & IsNewChannel) != 0, missed, states) { Fingerprint = fingerprint };
+        return new WatchResponse(channel, upTo, token, (flags & IsNewChannel) != 0, missed, states)
+        {
+            Fingerprint = fingerprint,
+            UndeletedCount = (flags & HasUndeletedCount) != 0 ? reader.ReadInt32() : 0,
+        };
     }
 
     /// <summary>Writes a watch resume token in binary form. The text form of a token contains the same bytes.</summary>
@@ -204,6 +219,9 @@ internal static class WatchCodec
         }
         return new WatchToken(positions);
     }
+
+    private static byte GetFlags(in Change change) =>
+        (byte)((change.ReplacesExpiredValue ? ChangeReplacesExpiredValue : 0) | (change.HasValue ? ChangeHasValue : 0));
 
     private static void Write(ByteWriter writer, in WatchedState state)
     {

@@ -156,7 +156,7 @@ public sealed class CellWatchTests
         log.Add(Moving, new Record { Version = Make.Version(1, 2) }.WithVersion(InTarget(2)));
         log.Add(Moving, Make.BlindWriteRecord(InTarget(3), "new value"));
 
-        Assert.Equal([new Change(Moving, InTarget(3))], ReadChanges(log));
+        Assert.Equal([new Change(Moving, InTarget(3)) { HasValue = true }], ReadChanges(log));
     }
 
     [Fact]
@@ -183,7 +183,7 @@ public sealed class CellWatchTests
 
         log.Add(Moving, pulled, RecordMetadata.From(Moving, new StoredRecord(ingested, IsUnaccepted: false)));
 
-        Assert.Equal([new Change(Moving, pulled.Version)], ReadChanges(log));
+        Assert.Equal([new Change(Moving, pulled.Version) { HasValue = true }], ReadChanges(log));
     }
 
     [Fact]

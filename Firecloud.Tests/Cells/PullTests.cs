@@ -200,7 +200,7 @@ public sealed class PullTests
         var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());
         log.StartEpoch(_target.Replicas.Configuration.Placement);
         log.Add(MovedKey, _target.Replicas.Stores[0].Get(MovedShard, MovedKey).Record, before);
-        Assert.Equal([new Change(MovedKey, _target.ReplyTo(1)!.Chosen)], CellWatchTests.ReadChanges(log));
+        Assert.Equal([new Change(MovedKey, _target.ReplyTo(1)!.Chosen) { HasValue = true }], CellWatchTests.ReadChanges(log));
     }
 
     [Fact]

@@ -46,6 +46,7 @@ public sealed class ModelCheckerTests
         ["RetryReturnsStateAfterExpiration"] = "the model has no expiry",
         ["TrustReplicaExpirationReport"] = "the model has no expiry",
         ["SettleLogEntryAfterAnyRead"] = "the model has no watchers",
+        ["ReportNewKeyAsDeleted"] = "the model has no watchers",
         ["WatchReportsUnchosenWrite"] = "the model has no watchers",
         ["ReuseListingFromBeforeWatch"] = "the model has no watchers",
         ["ResumeInDifferentChangeLog"] = "the model has no watchers",

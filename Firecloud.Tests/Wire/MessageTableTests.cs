@@ -29,14 +29,16 @@ public sealed class MessageTableTests
             Assert.Equal((5000, 20, false), GetExpiry(RoundTrip(batch, 12).Requests[0].Operation));
             Assert.Equal((20, 20, true), GetExpiry(RoundTrip(batch, 11).Requests[0].Operation));
         }
-        var change = new Change(Make.Key, Make.Version(1, 1)) { ReplacesExpiredValue = true };
+        var change = new Change(Make.Key, Make.Version(1, 1)) { ReplacesExpiredValue = true, HasValue = true };
         var changes = new ChangesResponse(0, 1, 1, 1, 0, 0, [change], IsCaughtUp: true);
         Assert.Equal([change], RoundTrip(changes, 12).Changes);
-        Assert.False(RoundTrip(changes, 11).Changes[0].ReplacesExpiredValue);
+        Assert.Equal([new Change(change.Key, change.Version)], RoundTrip(changes, 11).Changes);
         var state = new WatchedState(Make.Key, Make.Version(1, 1), Exists: true, null, 0) { SkippedExpirations = 2 };
         var states = new WatchResponse(1, 1, null, IsNewChannel: false, null, [state]);
         Assert.Equal([state], RoundTrip(states, 12).States);
         Assert.Equal(0, RoundTrip(states, 11).States[0].SkippedExpirations);
+        var resumed = new WatchResponse(1, 1, null, IsNewChannel: true, [Make.Key], []) { UndeletedCount = 1 };
+        Assert.Equal((1, 0), (RoundTrip(resumed, 12).UndeletedCount, RoundTrip(resumed, 11).UndeletedCount));
 
         static (long, long, bool) GetExpiry(Operation read) => (read.ExpiresAt, read.LeaseMs, read.ExpiresFromNow);
 

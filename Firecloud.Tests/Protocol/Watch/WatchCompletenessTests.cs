@@ -132,7 +132,7 @@ public sealed class WatchCompletenessTests
         replica.OnRequest(new ReplicaRequest(1, 1, 1, [repair]));
         replica.OnChangesRequest(new ChangesRequest(1, 1, 0, 0, 1, true));
         var page = Assert.Single(replica.Flush().AfterSync.Select(m => m.Message).OfType<ChangesResponse>());
-        Assert.Equal([FirstWrite], page.Changes);
+        Assert.Equal([FirstWrite with { HasValue = true }], page.Changes);
     }
 
     private void Respond(long after, params int[] members)

@@ -143,7 +143,8 @@ internal sealed class SimCellWatcher(Simulation simulation, ClusterMap firstMap)
             foreach (var (key, result) in results)
             {
                 follower.Reader.OnRead(key, result, NowMs);
-                Deliver(key, result.Version, result.Value);
+                if (!follower.Reader.IsBeingCreated(key, result))
+                    Deliver(key, result.Version, result.Value);
             }
             if (response.Token is { } token)
                 coverage.SetToken(follower.Cell, token);

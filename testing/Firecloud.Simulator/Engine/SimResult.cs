@@ -16,7 +16,7 @@ internal enum FailureKind
     /// <summary>An operation returned a value that had already expired according to every node's clock.</summary>
     ExpiredValueReturned,
 
-    /// <summary>A watcher missed a change or received changes out of order.</summary>
+    /// <summary>A watcher missed a change, or received changes that are false or out of order.</summary>
     WatchViolation,
 
     /// <summary>A page of a range read was malformed, for example because it repeated a key or was out of order.</summary>

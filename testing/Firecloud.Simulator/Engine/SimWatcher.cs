@@ -89,6 +89,8 @@ internal sealed class SimWatcher(Simulation simulation)
         foreach (var state in changes)
         {
             RecordState(state.Key, state.Version, state.Value);
+            if (!state.Exists)
+                VerifyDeletion(state.Key);
             CountExpirations(state.Key, state.SkippedExpirations, state.HasExpired);
         }
         _isListing = WatchReader.RequiresFullRead(watchResponse);
@@ -149,11 +151,22 @@ internal sealed class SimWatcher(Simulation simulation)
         if (!_toRead.Remove(key))
             return;
         var version = result.Value is null ? result.Chosen : result.Version;
-        RecordState(key, version, result.Value);
+        // A watcher reports no event for a key that is being created, and so keeps its earlier state.
+        var isReported = _isListing || !_reader.IsBeingCreated(key, result);
+        if (isReported)
+            RecordState(key, version, result.Value);
+        if (isReported && !_isListing && result.Value is null)
+            VerifyDeletion(key);
         if (!_isListing)
             CountExpirations(key, _reader.OnRead(key, result, simulation.NowMs), result.HasExpired);
         else if (_toRead.Count == 0)
             _reader.OnListed(simulation.NowMs);
+    }
+
+    private void VerifyDeletion(Key key)
+    {
+        if (simulation.Invariants?.MayHaveBeenDeleted(key) == false)
+            Violation ??= $"The watcher received a deletion of key {key}, which has only been created.";
     }
 
     private void CountExpirations(Key key, int skipped, bool hasExpired) =>

@@ -56,6 +56,11 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// </summary>
     public bool HasWritten(RequestId request) => _written.Contains(request);
 
+    /// <summary>Returns true if an owner has ever written a record of the key that has no value, or that locks the key.</summary>
+    public bool MayHaveBeenDeleted(Key key) =>
+        Shard(key.Shard(_shards.Length))
+            .Written.Values.Any(w => w.Key.Key == key && w.Record is ({ Value: null } or { Lock: not null }));
+
     /// <summary>Returns the value that an owner wrote to a key at the given version, or null if there is no such value.</summary>
     public byte[]? FindWrittenValue(Key key, RecordVersion version) =>
         Shard(key.Shard(_shards.Length))

@@ -16,6 +16,11 @@ internal static class MutantRules
         public override bool IsSettled(RecordVersion chosen, RecordVersion accepted) => true;
     }
 
+    internal sealed class ReportNewKeyAsDeleted : WatchRules
+    {
+        public override bool IsDeleted(bool hasReportedValue, bool hasLoggedDeletion) => true;
+    }
+
     internal sealed class SuppressGapEvent : WatchRules
     {
         public override bool CanContinueWithoutGap(QuorumRules quorums, Votes votes, MemberSet tailedMembers) => true;

@@ -104,6 +104,10 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         {
             PreferredSwarm = WatchSwarms.Watching,
         },
+        new("ReportNewKeyAsDeleted", () => new Rules { Watches = new ReportNewKeyAsDeleted() })
+        {
+            PreferredSwarm = WatchSwarms.Resuming,
+        },
         new("ResumeInDifferentChangeLog", () => new Rules { Watches = new ResumeInDifferentChangeLog() })
         {
             PreferredSwarm = WatchSwarms.ResumingAfterRestarts,
