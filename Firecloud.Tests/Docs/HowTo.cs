@@ -112,17 +112,6 @@ internal static class HowTo
         // End of the code sample in leader.md.
     }
 
-    public static async Task<string> ConfigureAsync(IFirecloudClient client)
-    {
-        // Start of the code sample in configuration.md.
-        await client.UpdateAsync("settings:colour", current => EntryChange.Set(current?.Text == "green" ? "blue" : "green"));
-        var settings = new Dictionary<string, string>();
-        await foreach (var (key, entry) in client.EntriesAsync("settings:"))
-            settings[key.Text["settings:".Length..]] = entry.Text;
-        // End of the code sample in configuration.md.
-        return settings["colour"];
-    }
-
     public static void AddConfigurationSource(HostApplicationBuilder builder)
     {
         // Start of the code sample in configuration.md.
@@ -130,21 +119,54 @@ internal static class HowTo
         // End of the code sample in configuration.md.
     }
 
-    public static async Task WatchSettingsAsync(
+    public static async Task ConfigureAsync(IFirecloudClient client)
+    {
+        // Start of the code sample in configuration.md.
+        await client.PutAsync("settings:Logging:LogLevel:Default", "Warning");
+        await client.TransactAsync(tx =>
+        {
+            tx.Put("settings:Mail:Host", "smtp.example.com");
+            tx.Put("settings:Mail:Port", "587");
+        });
+        // End of the code sample in configuration.md.
+    }
+
+    public static async Task WatchSettingsAsync(IFirecloudClient client, Action<string?> setColour, CancellationToken stop)
+    {
+        // Start of the code sample in watch.md.
+        await foreach (var settings in client.WatchDictionaryAsync("settings:", stop))
+            setColour(settings.GetValueOrDefault("settings:colour")?.Text);
+        // End of the code sample in watch.md.
+    }
+
+    public static async Task WatchSessionsAsync(IFirecloudClient client, Action<string> log, CancellationToken stop)
+    {
+        // Start of the code sample in watch.md.
+        await foreach (var change in client.WatchAsync("sessions:", stop))
+        {
+            if (change.Kind == WatchEventKind.Set)
+                log($"{change.Key} is {change.Entry}");
+            else if (change.Kind == WatchEventKind.Deleted)
+                log(change.HasExpired ? $"{change.Key} has expired" : $"{change.Key} was deleted");
+        }
+        // End of the code sample in watch.md.
+    }
+
+    public static async Task ResumeWatchAsync(
         IFirecloudClient client,
-        IDictionary<string, string> settings,
-        CancellationToken cancellationToken
+        string? savedToken,
+        Action<WatchEvent> apply,
+        Action<string> saveToken,
+        CancellationToken stop
     )
     {
         // Start of the code sample in watch.md.
-        await foreach (var change in client.WatchAsync("settings:", cancellationToken: cancellationToken))
+        var options = new WatchOptions { ResumeAfter = savedToken }; // The token is null at the first start.
+        await foreach (var change in client.WatchAsync("prices:", options, stop))
         {
-            if (change.Kind == WatchEventKind.Set)
-                settings[change.Key.Text] = change.Entry!.Text;
-            else if (change.Kind == WatchEventKind.Deleted)
-                settings.Remove(change.Key.Text);
-            else if (change.Kind == WatchEventKind.Gap)
-                settings.Clear();
+            apply(change);
+            if (change.ResumeToken is { } token)
+                saveToken(token);
         }
         // End of the code sample in watch.md.
     }

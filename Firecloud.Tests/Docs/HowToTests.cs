@@ -114,15 +114,22 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     }
 
     [Fact]
-    public async Task Watch_sample_receives_a_changed_setting()
+    public async Task Watch_samples_receive_a_changed_setting_a_session_and_a_resumed_change()
     {
         using var cancellation = new CancellationTokenSource();
-        var settings = new ConcurrentDictionary<string, string>();
-        var watching = HowTo.WatchSettingsAsync(_client, settings, cancellation.Token);
-        await _client.PutAsync("settings:watched", "1");
-        await Polling.UntilAsync(() => settings.ContainsKey("settings:watched"));
+        var (lines, tokens) = (new ConcurrentQueue<string?>(), new ConcurrentQueue<string>());
+        List<Task> watches =
+        [
+            HowTo.WatchSettingsAsync(_client, lines.Enqueue, cancellation.Token),
+            HowTo.WatchSessionsAsync(_client, lines.Enqueue, cancellation.Token),
+            HowTo.ResumeWatchAsync(_client, null, _ => { }, tokens.Enqueue, cancellation.Token),
+        ];
+        await Polling.UntilAsync(() => !tokens.IsEmpty);
+        await _client.PutManyAsync([new("settings:colour", "green"), new("sessions:a", "ann"), new("prices:a", "7")]);
+        watches.Add(HowTo.ResumeWatchAsync(_client, tokens.First(), e => lines.Enqueue(e.Entry?.Text), _ => { }, cancellation.Token));
+        await Polling.UntilAsync(() => lines.Contains("green") && lines.Contains("sessions:a is ann") && lines.Contains("7"));
         await cancellation.CancelAsync();
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => watching);
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => Task.WhenAll(watches));
     }
 
     [Fact]
@@ -169,13 +176,12 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     [Fact]
     public async Task Configuration_sample_updates_and_reads_a_setting()
     {
-        Assert.Equal("green", await HowTo.ConfigureAsync(_client));
-        Assert.Equal("blue", await HowTo.ConfigureAsync(_client));
+        await HowTo.ConfigureAsync(_client);
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
         using var configuration = builder.Configuration;
         configuration["ConnectionStrings:Firecloud"] = fixture.Cluster.GetEndpoint(0);
         HowTo.AddConfigurationSource(builder);
-        Assert.Equal("blue", configuration["colour"]);
+        Assert.Equal(("Warning", "587"), (configuration["Logging:LogLevel:Default"], configuration["Mail:Port"]));
     }
 
     [Fact]

@@ -75,6 +75,34 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
         Assert.Equal("new", configuration["color"]);
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public async Task Configuration_combines_5000_changed_settings_into_few_reloads()
+    {
+        using var configuration = new ConfigurationManager();
+        configuration.AddFirecloud(fixture.Cluster.GetEndpoint(0), "many:", Polling.Timeout);
+        var reloads = 0;
+        using var subscription = ChangeToken.OnChange(((IConfiguration)configuration).GetReloadToken, () =>
+            Interlocked.Increment(ref reloads)
+        );
+
+        await fixture.Remote.PutManyAsync(Enumerable.Range(0, 5000).Select(i => KeyValuePair.Create($"many:{i}", "x")));
+
+        await Polling.UntilAsync(() => configuration.GetChildren().Count() == 5000 && Volatile.Read(ref reloads) > 0);
+        Assert.InRange(reloads, 1, 100);
+    }
+
+    [Fact, Trait("Category", "Extended")]
+    public async Task Configuration_reloads_a_large_hash_when_one_of_its_fields_changes()
+    {
+        await fixture.Remote.HashSetAsync("edited:Large", ClientTreeTests.CreateFields(200));
+        using var configuration = new ConfigurationManager();
+        configuration.AddFirecloud(fixture.Cluster.GetEndpoint(0), "edited:", Polling.Timeout);
+
+        await fixture.Remote.HashSetAsync("edited:Large", "field7", "8");
+
+        await Polling.UntilAsync(() => configuration["Large:field7"] == "8");
+    }
+
     [Fact]
     public void Configuration_throws_when_a_required_source_cannot_be_loaded()
     {

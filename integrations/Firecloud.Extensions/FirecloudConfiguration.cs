@@ -51,6 +51,7 @@ internal sealed class FirecloudConfigurationSource(
         private readonly TaskCompletionSource<bool> _initialLoad = new(); // The result is false if the watch failed first.
         private volatile FirecloudClient? _client;
         private volatile string? _failure;
+        private Dictionary<StoreKey, Entry> _collections = []; // The large collections of the settings in effect.
         private Task _watch = Task.CompletedTask;
 
         public IEnumerable<string> Errors => _failure is { } failure ? [failure] : _client?.Watches.Stalled.Values ?? [];
@@ -128,76 +129,75 @@ internal sealed class FirecloudConfigurationSource(
                 ? [.. entry.GetFields().Select(f => (name.Length == 0 ? f.Key.Text : $"{name}:{f.Key.Text}", f.Value.Text))]
                 : [(name, entry.ToString())];
 
-        // Reads a collection whose elements were omitted from a watch event. Refused reads are retried indefinitely, so that
+        // Reads a collection of which a snapshot contains only a summary. Refused reads are retried indefinitely, so that
         // reloading resumes after a loss of quorum.
-        private async Task<(string, string)[]> ReadSettingsAsync(string name, StoreKey key, CancellationToken stop)
+        private async Task<Entry?> ReadCollectionAsync(FirecloudClient client, StoreKey key, CancellationToken stop)
         {
             while (true)
             {
                 try
                 {
-                    var entry = await CollectionReads.GetWholeEntryAsync(_client!.Operations, key, stop).ConfigureAwait(false);
+                    var entry = await CollectionReads.GetWholeEntryAsync(client.Operations, key, stop).ConfigureAwait(false);
                     _failure = null;
-                    return entry is null ? [] : ToSettings(name, entry);
+                    return entry;
                 }
                 catch (FirecloudRefusedException e)
                 {
-                    var failure = $"The configuration '{prefix}' is not reloaded until '{name}' can be read. {e.Message}";
+                    var failure = $"The configuration '{prefix}' is not reloaded until '{key}' can be read. {e.Message}";
                     if (_failure is null)
-                        _client!.Log.ReportError(failure, e);
+                        client.Log.ReportError(failure, e);
                     _failure = failure;
                 }
                 await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
             }
         }
 
+        // Returns null if a large collection has changed since the snapshot, because its elements could belong to a transaction
+        // whose other writes the snapshot lacks. That change causes another snapshot.
+        private async Task<Dictionary<string, string?>?> ReadSettingsAsync(
+            FirecloudClient client,
+            IReadOnlyDictionary<StoreKey, Entry> snapshot,
+            CancellationToken stop
+        )
+        {
+            // Configuration keys are case-insensitive, so the last of several keys that differ only in case wins.
+            var settings = new Dictionary<string, string?>(snapshot.Count, StringComparer.OrdinalIgnoreCase);
+            var collections = new Dictionary<StoreKey, Entry>();
+            foreach (var (key, listed) in snapshot)
+            {
+                var entry = listed.IsSummary ? _collections.GetValueOrDefault(key) : listed;
+                if (entry?.Version != listed.Version)
+                    entry = await ReadCollectionAsync(client, key, stop).ConfigureAwait(false);
+                if (entry is null || entry.Version != listed.Version)
+                    return null;
+                if (listed.IsSummary)
+                    collections[key] = entry;
+                foreach (var (name, value) in ToSettings(key.Text[prefix.Length..], entry))
+                    settings[name] = value;
+            }
+            _collections = collections;
+            return settings;
+        }
+
         private async Task WatchAsync(FirecloudClient client, CancellationToken stop)
         {
-            // Firecloud keys are case-sensitive, but .NET configuration keys are not. Keep the keys in the order of arrival, so
-            // that the key received last wins if several keys differ only in case.
-            var data = new OrderedDictionary<string, (string, string)[]>(StringComparer.Ordinal);
-            var isComplete = false;
-            var clusterId = 0UL;
             var loadedClusterId = 0UL; // The cluster that supplied the settings in effect.
             try
             {
-                await foreach (var watchEvent in client.WatchAsync(prefix, cancellationToken: stop).ConfigureAwait(false))
+                await foreach (var snapshot in client.WatchDictionaryAsync(prefix, stop).ConfigureAwait(false))
                 {
-                    switch (watchEvent.Kind)
-                    {
-                        case WatchEventKind.Set:
-                            var name = watchEvent.Key.Text[prefix.Length..];
-                            data.Remove(name);
-                            data[name] = watchEvent.Entry!.IsSummary
-                                ? await ReadSettingsAsync(name, watchEvent.Key, stop).ConfigureAwait(false)
-                                : ToSettings(name, watchEvent.Entry);
-                            break;
-                        case WatchEventKind.Deleted:
-                            data.Remove(watchEvent.Key.Text[prefix.Length..]);
-                            break;
-                        case WatchEventKind.Gap:
-                            data.Clear();
-                            isComplete = false;
-                            break;
-                        default:
-                            clusterId = await WatchReads
-                                .ReadClusterIdAsync(client.Operations, WatchReads.AttemptTimeout, stop)
-                                .ConfigureAwait(false);
-                            isComplete = true;
-                            break;
-                    }
-                    if (!isComplete)
-                        continue; // Keep the previous settings until the listing of all keys is complete.
-                    if (clusterId != loadedClusterId && data.Count == 0 && Data.Count > 0)
+                    var clusterId = await WatchReads
+                        .ReadClusterIdAsync(client.Operations, WatchReads.AttemptTimeout, stop)
+                        .ConfigureAwait(false);
+                    if (clusterId != loadedClusterId && snapshot.Count == 0 && Data.Count > 0)
                     {
                         ReportRecreatedCluster(client);
                         continue;
                     }
+                    if (await ReadSettingsAsync(client, snapshot, stop).ConfigureAwait(false) is not { } settings)
+                        continue;
                     loadedClusterId = clusterId;
                     _failure = null;
-                    var settings = new Dictionary<string, string?>(data.Count, StringComparer.OrdinalIgnoreCase);
-                    foreach (var (key, value) in data.Values.SelectMany(values => values))
-                        settings[key] = value;
                     Data = settings;
                     _initialLoad.TrySetResult(true);
                     NotifyReload(client);
