@@ -38,12 +38,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     private readonly DenialAudit _denials = new(Context.System);
     private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
     private readonly UndeliveredResponses _undelivered = new();
-    private readonly WatchHub _hub = new(
-        node.Configuration,
-        node.Self,
-        new WatchLimits(node.Settings.Memory.WatchBytes) { MaxPrefixBytes = node.Settings.Limits.MaxKeyBytes },
-        Random.Shared
-    );
+    private readonly WatchHub _hub = new(node.Configuration, node.Self, node.Settings.Watches, Random.Shared);
     private NodeContext _node = node;
     private AdaptiveTicker? _ticker; // The ticker is null while there are no watchers.
     private bool _isFlushScheduled;

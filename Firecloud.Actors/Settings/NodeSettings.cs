@@ -5,6 +5,7 @@ using Firecloud.Protocol.Coordinators.Throttling;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Health;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Watch;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
@@ -75,6 +76,8 @@ internal sealed class NodeSettings
         Http = ListenAddress.Read(reader, "http.listen");
         HttpMemoryBytes = reader.ReadMemoryLimit("http.memory", Memory.HttpBytes);
         HttpPeerTimeoutMs = reader.ReadMilliseconds("advanced.http.peer-timeout", 2000, 3_600_000);
+        var watchBytes = reader.ReadMemoryLimit("advanced.watch.memory", Memory.WatchBytes);
+        Watches = WatchLimits.ForMemory(watchBytes) with { MaxPrefixBytes = Limits.MaxKeyBytes };
         var hasUserList = SettingTypes.Find(config, "firecloud.security.users") is not null;
         Security = new SecuritySettings(reader.GetSection("security"), hasUserList);
         var hasSecret = Secrets.GetEntries(config).Count > 0;
@@ -164,6 +167,9 @@ internal sealed class NodeSettings
 
     /// <summary>Gets the time after which an unresponsive HTTP client is disconnected, in milliseconds.</summary>
     public int HttpPeerTimeoutMs { get; }
+
+    /// <summary>Gets the limits for the watches on this node.</summary>
+    public WatchLimits Watches { get; }
 
     /// <summary>Gets the security settings at startup. <see cref="SettingsReloader"/> delivers later versions.</summary>
     public SecuritySettings Security { get; }

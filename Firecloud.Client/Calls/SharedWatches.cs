@@ -17,6 +17,9 @@ internal sealed class SharedWatches(NodeCalls nodes)
     /// </summary>
     public SemaphoreSlim LockWatchSlots { get; } = new(MaxWatchedLocks);
 
+    /// <summary>Gets the queue of the watches that no node has accepted.</summary>
+    public WatchRetries Retries { get; } = new();
+
     /// <summary>Gets the watches that are currently stalled, each with a message for the health check.</summary>
     public ConcurrentDictionary<object, string> Stalled { get; } = [];
 

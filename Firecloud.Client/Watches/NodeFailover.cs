@@ -77,7 +77,8 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
         }
     }
 
-    // Sends hedged requests, so that the watch can continue on another node before an unresponsive node times out.
+    // Sends hedged requests, so that the watch can continue on another node before an unresponsive node times out. When all
+    // nodes have failed, the watch waits for its turn to ask them again.
     private async Task<WatchResponse> FindNodeAsync(
         WatchRequest request,
         List<(string Node, Task<object> Response)> pending,
@@ -85,6 +86,8 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
     )
     {
         var call = new MemberCall<string>(HedgeDelayMs, HedgeDelayMs);
+        var failed = new HashSet<string>();
+        var finished = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         try
         {
             while (store.IsOpen)
@@ -101,13 +104,22 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
                     if (await TryReceiveAsync(ended.Node, () => ended.Response, stop).ConfigureAwait(false) is { } response)
                         return response;
                     pending.Remove(ended);
+                    failed.Add(ended.Node);
                     call.OnFailure(ended.Node, refusal: null, NowMs + RetryDelayMs);
                 }
+                if (pending.Count > 0 || !nodes.TrueForAll(failed.Contains))
+                    continue;
+                if (failed.Count > 0)
+                    await Task.Delay(RetryDelayMs, stop).ConfigureAwait(false);
+                await store.Watches.Retries.WaitForTurnAsync(finished.Task, stop).ConfigureAwait(false);
+                failed.Clear();
+                call = new MemberCall<string>(HedgeDelayMs, HedgeDelayMs);
             }
             throw new FirecloudRefusedException("The client was closed.");
         }
         finally
         {
+            finished.SetResult();
             pending.ForEach(p => p.Response.Abandon());
         }
     }

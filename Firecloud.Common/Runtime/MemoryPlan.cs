@@ -151,8 +151,8 @@ internal sealed class MemoryPlan
     /// <summary>Gets the default of <c>advanced.coordinator.memory</c>. The cached records take another quarter of it.</summary>
     public long OwnerBytes => GetShare(parts: 8, 256 * MiB);
 
-    /// <summary>Gets the limit for the watches and their undelivered events.</summary>
-    public long WatchBytes => GetShare(parts: 4, 64 * MiB);
+    /// <summary>Gets the default of <c>advanced.watch.memory</c>, for the watches and their undelivered events.</summary>
+    public long WatchBytes => GetShare(parts: 4, 512 * MiB);
 
     /// <summary>Gets the limit for the snapshots of ranges that are being taken. One may use half of it.</summary>
     public long SnapshotBytes => GetShare(parts: 8, 64 * MiB);

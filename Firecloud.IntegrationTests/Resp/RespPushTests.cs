@@ -70,7 +70,8 @@ public sealed class RespPushTests
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         var (users, time) = ($"users = [\"ann {hash} read\", \"bob {hash} read\"]", new FakeTimeProvider());
-        await using var cluster = await InProcessCluster.StartWithRespAsync(users, "", [2, 1], time);
+        const string Memory = "firecloud.advanced.watch.memory = 64 MiB"; // This memory allows 512 prefixes.
+        await using var cluster = await InProcessCluster.StartWithRespAsync(users, Memory, [2, 1], time);
         await using RespTestClient first = await cluster.ConnectAsync(),
             second = await cluster.ConnectAsync(),
             third = await cluster.ConnectAsync(),

@@ -13,13 +13,17 @@ internal sealed class FairQuota(int capacity)
 {
     // The clients of one principal get another slot only while they hold fewer than this many times the number of free slots.
     // One principal can therefore use at most 7/8 of the quota.
-    private const int PrincipalFactor = 7;
+    private const long PrincipalFactor = 7;
 
     private readonly Dictionary<Requester, int> _byClient = [];
     private readonly Dictionary<string, int> _byPrincipal = [];
     private int _used;
 
     private int Free => capacity - _used;
+
+    /// <summary>Returns true if the client may use more of the resource.</summary>
+    public bool Allows(Requester client) =>
+        HeldBy(client) < Free && _byPrincipal.GetValueOrDefault(client.Principal ?? "") < PrincipalFactor * Free;
 
     /// <summary>Returns an error message if the client may not use any more of the resource, or null if it may.</summary>
     /// <param name="client">The client that requests the resource.</param>
@@ -28,7 +32,7 @@ internal sealed class FairQuota(int capacity)
     {
         var clientCount = HeldBy(client);
         var principalCount = _byPrincipal.GetValueOrDefault(client.Principal ?? "");
-        return clientCount < Free && principalCount < PrincipalFactor * Free
+        return Allows(client)
             ? null
             : $"This client already has {clientCount} {resourceName} on this node, and its principal has {principalCount}. "
                 + $"The remaining {Free} of {capacity} are reserved for other clients. "
@@ -40,9 +44,9 @@ internal sealed class FairQuota(int capacity)
 
     public int HeldBy(Requester client) => _byClient.GetValueOrDefault(client);
 
-    public void Acquire(Requester client) => Adjust(client, 1);
+    public void Acquire(Requester client, int slots = 1) => Adjust(client, slots);
 
-    public void Release(Requester client) => Adjust(client, -1);
+    public void Release(Requester client, int slots = 1) => Adjust(client, -slots);
 
     private void Adjust(Requester client, int delta)
     {

@@ -52,6 +52,17 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// </summary>
     public bool MayHavePendingKey(WatchChannel channel) => _pending.Count > MaxSearchedKeys || _pending.Keys.Any(channel.Covers);
 
+    /// <summary>Returns the <see cref="PendingKeys"/> that a channel covers.</summary>
+    /// <param name="channel">The channel.</param>
+    /// <param name="examined">The number of keys that were examined.</param>
+    public List<PendingKey> GetPendingKeys(WatchChannel channel, out int examined)
+    {
+        examined = channel.IsExactKey ? 1 : _pending.Count;
+        if (!channel.IsExactKey)
+            return [.. _pending.Values.Where(pending => channel.Covers(pending.Key))];
+        return channel.Prefix.Length > 0 && _pending.TryGetValue(new Key(channel.Prefix), out var only) ? [only] : [];
+    }
+
     /// <summary>Schedules a read of the key that a log entry names.</summary>
     /// <returns>The pending key, or null if the logged version has already been reported.</returns>
     public PendingKey? OnLogEntry(in Change change, long receivedMs)

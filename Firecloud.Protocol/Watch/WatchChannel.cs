@@ -6,9 +6,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Watch;
 
 /// <summary>
-/// Buffers the recent changes of the keys that share a prefix, in order. Only the newest state of each key and the states that
-/// report expirations are kept, so a slow watcher skips other intermediate states. A watcher that falls behind the buffer must
-/// restart from its resume token.
+/// Holds the recent changes and the waiting requests for one watched key or prefix. A watcher that falls behind the buffered
+/// changes must restart from its resume token.
 /// </summary>
 /// <param name="prefix">The prefix of the keys that the channel covers.</param>
 /// <param name="id">A random non-zero channel ID.</param>
@@ -16,15 +15,8 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
 {
     private const int MaxResponseBytes = 48 * 1024; // The approximate maximum size of the states in one response.
 
-    private const int MaxEntries = 100_000;
+    private StateBuffer? _states; // Null while there are no states, because most of a node's many channels are quiet.
 
-    // The estimated memory overhead of one buffer entry, in bytes. The estimate assumes that the ring buffer is half empty on
-    // average.
-    private const int EntryOverheadBytes = 200;
-
-    // An entry is null if a newer state of the same key has replaced it.
-    private readonly RingBuffer<WatchedState?> _states = new();
-    private readonly Dictionary<Key, long> _positionByKey = []; // Only for the states that a newer one may replace.
     public byte[] Prefix => prefix;
 
     /// <summary>
@@ -51,12 +43,13 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public ulong Fingerprint { get; set; }
 
     /// <summary>Gets the position in this channel that the next published key change will have.</summary>
-    public long Next => _states.Next;
+    public long Next { get; private set; }
 
-    public long Bytes { get; private set; }
+    /// <summary>Gets the estimated memory of the buffered states, in bytes.</summary>
+    public long BufferedBytes => _states?.Bytes ?? 0;
 
     /// <summary>Gets the watch requests that are waiting for the next change to a watched key.</summary>
-    public List<(Watcher Watcher, WatchRequest Request, long ReceivedMs)> Waiting { get; } = [];
+    public List<(Watcher Watcher, WatchRequest Request, long ReceivedMs)> Waiting { get; } = new(capacity: 1);
 
     /// <summary>Gets the watchers that are starting or resuming on this channel.</summary>
     public List<PendingWatchStart> PendingStarts { get; } = [];
@@ -74,6 +67,18 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
 
     /// <summary>Gets a value indicating whether the channel has no pending requests.</summary>
     public bool IsUnused => Waiting.Count + PendingStarts.Count == 0;
+
+    /// <summary>Gets a value indicating whether a watcher is starting, or has not received all published states.</summary>
+    public bool HasWork => PendingStarts.Count > 0 || Waiting.Exists(w => w.Request.After < Next);
+
+    /// <summary>Gets or sets a value indicating whether the channel is one of the <see cref="ActiveChannels"/>.</summary>
+    public bool IsActive { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether a timer will make the channel active.</summary>
+    public bool HasTimer { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the change logs have been searched for the channel's keys.</summary>
+    public bool HasReplayed { get; set; }
 
     /// <summary>Gets or sets the time of the last watch request, in milliseconds.</summary>
     public long LastRequestMs { get; set; }
@@ -101,53 +106,44 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
 
     /// <summary>Returns true if a watcher can continue from the given channel ID and position.</summary>
     public bool CanContinueFrom(ulong channelId, long position) =>
-        channelId == Id && position >= _states.First && position <= Next;
+        channelId == Id && position >= (_states?.First ?? Next) && position <= Next;
 
     /// <summary>Discards all buffered notifications. Call this method when changes may have been missed.</summary>
     /// <param name="newId">The new channel ID.</param>
     public void Reset(ulong newId)
     {
         Id = newId;
-        _states.Reset(_states.Next);
-        _positionByKey.Clear();
-        Bytes = 0;
+        _states = null;
         HasStartedWatchers = false;
         ExcludedMembers = MemberSet.Empty;
     }
 
-    /// <summary>Publishes the new state of a key, replacing an earlier state that reports no expiration.</summary>
+    /// <summary>Publishes the new state of a key.</summary>
     /// <param name="state">The key's newest state.</param>
     /// <param name="maxBytes">The channel's size limit in bytes. The oldest states are discarded to stay within it.</param>
     public void Publish(in WatchedState state, long maxBytes)
     {
-        if (_positionByKey.Remove(state.Key, out var oldPosition))
-        {
-            Bytes -= _states[oldPosition]!.Value.SizeInBytes;
-            _states.Clear(oldPosition);
-        }
-        if (!ReportsExpiration(state))
-            _positionByKey[state.Key] = _states.Next;
+        _states ??= new StateBuffer(Next);
         _states.Add(state);
-        Bytes += state.SizeInBytes;
+        Next++;
         Trim(maxBytes);
     }
 
-    /// <summary>Discards the oldest states until the channel uses at most <paramref name="maxBytes"/> bytes.</summary>
+    /// <summary>Discards the oldest states until they use at most <paramref name="maxBytes"/> bytes.</summary>
     public void Trim(long maxBytes)
     {
-        while (Bytes + _states.Count * EntryOverheadBytes > maxBytes || _states.Count > MaxEntries)
-        {
-            if (_states[_states.First] is { } oldest)
-            {
-                Bytes -= oldest.SizeInBytes;
-                if (!ReportsExpiration(oldest))
-                    _positionByKey.Remove(oldest.Key);
-            }
-            _states.RemoveFirst();
-        }
-        _states.TrimExcess();
-        if (_positionByKey.Capacity > 16 + 4 * _positionByKey.Count)
-            _positionByKey.TrimExcess();
+        _states?.Trim(maxBytes);
+        if (_states is { IsEmpty: true })
+            _states = null;
+    }
+
+    /// <summary>Frees the space of requests that have left, because only current requests count against the limits.</summary>
+    public void TrimRequestLists()
+    {
+        if (Waiting.Capacity > 1 + (4 * Waiting.Count))
+            Waiting.Capacity = Math.Max(1, Waiting.Count);
+        if (PendingStarts.Capacity > 4 * PendingStarts.Count)
+            PendingStarts.TrimExcess();
     }
 
     /// <summary>Returns the keys that were published at or after the given position.</summary>
@@ -156,7 +152,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
         var keys = new MissedKeys();
         for (; position < Next; position++)
         {
-            if (_states[position] is { } state)
+            if (_states![position] is { } state)
                 keys.Add(state.Key, mayBeDeleted: true); // The key has or had a record, unless its deletion was published.
         }
         return keys;
@@ -174,7 +170,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
         var bytes = 0L;
         for (; position < Next && bytes <= MaxResponseBytes; position++)
         {
-            if (_states[position] is not { } state)
+            if (_states![position] is not { } state)
                 continue;
             states.Add(state);
             bytes += state.SizeInBytes;
@@ -184,8 +180,6 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
             Fingerprint = Fingerprint,
         };
     }
-
-    private static bool ReportsExpiration(in WatchedState state) => state.HasExpired || state.SkippedExpirations > 0;
 
     private bool PassesFilter(ReadOnlySpan<byte> name)
     {

@@ -20,29 +20,6 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Watch;
 
-/// <summary>The limits for the watches on one node.</summary>
-/// <param name="MaxBufferedBytes">The maximum total size of the key states that are buffered for watchers, in bytes.</param>
-internal sealed record WatchLimits(long MaxBufferedBytes)
-{
-    /// <summary>Gets the maximum length of a prefix in bytes, which equals the maximum key length.</summary>
-    public int MaxPrefixBytes { get; init; } = 1024;
-
-    /// <summary>Gets the maximum number of concurrently pending watch requests.</summary>
-    public int MaxPendingRequests { get; init; } = 16 * 1024;
-
-    /// <summary>Gets the maximum number of distinct keys and prefixes that can be watched concurrently.</summary>
-    public int MaxChannels { get; init; } = 1024;
-
-    /// <summary>
-    /// Gets the maximum number of changed keys that are waiting to be read. If the limit is exceeded, watchers are notified that
-    /// they may have missed changes.
-    /// </summary>
-    public int MaxPendingKeys { get; init; } = 128 * 1024;
-
-    /// <summary>Gets the maximum number of concurrent reads of changed keys.</summary>
-    public int MaxConcurrentReads { get; init; } = 512;
-}
-
 /// <summary>Polls the members' change logs and notifies watchers, for as long as the node has any watchers.</summary>
 /// <param name="configuration">The cluster configuration.</param>
 /// <param name="self">The member index of the local node.</param>
@@ -52,7 +29,6 @@ internal sealed record WatchLimits(long MaxBufferedBytes)
 internal sealed class WatchHub(Configuration configuration, int self, WatchLimits limits, Random random, Rules? rules = null)
 {
     private const long UnresponsiveAfterMs = 3000; // A healthy member responds to a poll within half of this time.
-    private const long LongPollTimeoutMs = 2000;
 
     // The delay before the next poll of a member whose last response contained only unwatched keys.
     private const long IdlePollDelayMs = 20;
@@ -80,6 +56,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     // The resume token of the node's first watcher. Polling of each member's change log starts at the position in this token.
     private WatchToken? _firstToken;
     private MemberSet _reachable;
+
+    // The conditions that can end the wait of any watcher, as of the last flush. Null if the configuration has changed since.
+    private (MemberSet Tailed, bool IsUnavailable, bool AreReadsFailing)? _health;
     private ulong _nonce;
     private long _startedMs = -1;
 
@@ -107,7 +86,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     public bool IsBusy =>
         _reader.IsBusy
         || !MembersWhere(f => f.NextPollMs is not null).IsEmpty
-        || _channels.All.Any(c => c.PendingStarts.Count > 0 || c.Waiting.Exists(w => w.Request.After < c.Next));
+        || _channels.Active.All.Any(c => c.HasWork);
 
     private Votes Votes => _configuration.Votes;
 
@@ -130,6 +109,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             _feeds[i].RequestSentMs = null;
         }
         _configuration = next;
+        _health = null;
         _reader.DiscardMovedKeys(next);
         foreach (var channel in _channels.All.Where(c => c.Fingerprint != GetFingerprint(c)))
             Restart(channel, nowMs);
@@ -172,10 +152,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             };
             channel.Fingerprint = GetFingerprint(channel);
             _channels.Add(channel);
-            ReplayRecentEntries(channel);
         }
         channel.LastRequestMs = nowMs;
-        // A waiting request shares the channel's prefixes, because only the channels are limited to a small number.
+        _channels.Active.Add(channel);
+        // A waiting request shares the channel's prefixes, because only the channel is charged for their size.
         if (channel.CanContinueFrom(request.Channel, request.After))
             channel.Waiting.Add((watcher, request with { Prefix = channel.Prefix, Filter = channel.Filter }, nowMs));
         else
@@ -187,6 +167,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         if (IsIdle || response.From >= _configuration.Members.Count)
             return;
+        ReplayRecentEntries();
         var feed = _feeds[response.From];
         feed.RequestSentMs = null;
         feed.LastResponseMs = nowMs;
@@ -247,6 +228,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         if (IsIdle)
             return;
         _startKeysByPrincipal.Clear();
+        ReplayRecentEntries();
         _reader.StartReads(nowMs);
         PollMembers(nowMs);
         var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
@@ -260,7 +242,15 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         // If reads keep failing, reject only the watchers of the affected keys. A single key can be unreadable while it is locked
         // by a transaction that depends on an unavailable cell.
         var areReadsFailing = nowMs - _reader.FailingSinceMs >= UnresponsiveAfterMs;
-        foreach (var channel in _channels.All)
+        var health = (tailed, suspension is not null || hasNoQuorum, areReadsFailing);
+        if (health != _health)
+        {
+            _health = health;
+            foreach (var channel in _channels.All)
+                _channels.Active.Add(channel);
+        }
+        _channels.Active.AddDue(nowMs);
+        foreach (var channel in _channels.Active.All)
         {
             if (CanContinueWithoutGap(tailed) && !CanContinueWithoutGap(tailed - channel.ExcludedMembers))
                 Restart(channel, nowMs);
@@ -271,6 +261,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             else
                 RespondToWatchers(channel, nowMs);
         }
+        _channels.Active.RemoveQuiet();
     }
 
     private void PollMembers(long nowMs)
@@ -286,28 +277,32 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             feed.RequestSentMs = nowMs;
             var startPosition = _firstToken?.Positions.FirstOrDefault(p => p.Member == i) ?? default;
             var (log, next) = feed.LogId == 0 ? (startPosition.LogId, startPosition.Next) : (feed.LogId, feed.Next);
-            var hasWaitingStart = _channels.All.Any(c => c.PendingStarts.Exists(o => o.Nonce > feed.CaughtUpNonce));
+            var hasWaitingStart = _channels.Active.All.Any(c => c.PendingStarts.Exists(o => o.Nonce > feed.CaughtUpNonce));
             PollRequests.Add((i, new ChangesRequest(self, _configuration.Epoch, log, next, ++_nonce, hasWaitingStart)));
         }
     }
 
-    // Replays the recent change log entries for a newly watched prefix, because a write that is already logged may commit only
-    // after the watcher has started.
-    private void ReplayRecentEntries(WatchChannel channel)
+    // Replays the recent change log entries for the newly watched keys, because a write that is already logged may commit only
+    // after the watcher has started. One pass serves all channels that were opened since the last flush or log page.
+    private void ReplayRecentEntries()
     {
+        if (!_channels.NeedsReplay)
+            return;
         foreach (var feed in _feeds)
         {
             foreach (var (position, change) in feed.EntriesFrom(feed.Next - ChangeLog.LookBack))
             {
-                if (channel.Covers(change.Key) && change.Version > _reader.GetAbandonedVersion(change.Key))
+                if (_channels.IsNewlyWatched(change.Key) && change.Version > _reader.GetAbandonedVersion(change.Key))
                     ProcessLogEntry(feed, position, change);
             }
         }
+        _channels.EndReplay();
     }
 
     private void QueueStart(WatchChannel channel, Watcher watcher, WatchToken? token, long nowMs)
     {
         channel.PendingStarts.Add(new PendingWatchStart(watcher, token, channel.Next, _nonce + 1, nowMs));
+        _channels.Active.Add(channel);
         foreach (var feed in _feeds)
             feed.RequestSentMs = null; // Force a new poll, which requests an immediate response.
     }
@@ -345,7 +340,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private void Restart(WatchChannel channel, long nowMs)
     {
-        channel.Reset(NewChannelId());
+        _channels.Reset(channel, NewChannelId());
         channel.Fingerprint = GetFingerprint(channel);
         foreach (var (watcher, request, _) in channel.Waiting)
             QueueStart(channel, watcher, request.Token, nowMs);
@@ -368,7 +363,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         for (var i = 0; i < waiting.Count; i++)
         {
             var (watcher, request, receivedMs) = waiting[i];
-            if (request.After == channel.Next && nowMs - receivedMs < LongPollTimeoutMs)
+            if (request.After == channel.Next && nowMs - receivedMs < ActiveChannels.LongPollTimeoutMs)
                 waiting[kept++] = waiting[i];
             else if (!channel.CanContinueFrom(request.Channel, request.After))
                 // The changes that the watcher needs next are no longer buffered, so restart the watch from its resume token.
@@ -407,8 +402,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             // changes.
             if (start.UnsettledKeys is null)
             {
-                start.UnsettledKeys = [.. _reader.PendingKeys.Where(p => channel.Covers(p.Key))];
-                CountStartKeys(start, start.UnsettledKeys.Count);
+                start.UnsettledKeys = _reader.GetPendingKeys(channel, out var examined);
+                CountStartKeys(start, examined);
             }
             if (start.UnsettledKeys.Exists(p => !p.IsSettled) && waitedMs < StartWaitForKeysMs)
                 continue;

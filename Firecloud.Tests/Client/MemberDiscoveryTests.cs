@@ -95,7 +95,7 @@ public sealed class MemberDiscoveryTests
     [Fact, Trait("Category", "Extended")]
     public async Task Client_reports_degraded_health_while_a_node_refuses_one_of_its_watches()
     {
-        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.advanced.watch.memory = 1 MiB");
         using var log = new RecordingLog();
         var options = new FirecloudClientOptions { LoggerFactory = log };
         await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)], options);
@@ -106,16 +106,16 @@ public sealed class MemberDiscoveryTests
         await using var services = BuildServices(client, new ConfigurationBuilder().AddConfiguration(configuration).Build());
         using var cancellation = new CancellationTokenSource();
         var changes = new WatchOptions { OnlyChanges = true };
-        // Start 513 watches so that one is refused, because a node allows each client to watch at most 512 prefixes.
+        // Some watches are refused, because the memory holds 512 watches and one client may use half of it.
         var watches = Task.WhenAll(
             Enumerable
-                .Range(0, 513)
+                .Range(0, 257)
                 .Select(i => client.WatchAsync($"{i}:", changes, cancellation.Token).CountAsync(cancellation.Token).AsTask())
         );
-        await log.WaitForAsync(LogLevel.Error, "has 512 distinct watched keys and prefixes");
+        await log.WaitForAsync(LogLevel.Error, "holds about 512 watches");
         var (status, description) = await CheckHealthAsync(services);
         Assert.Equal(HealthStatus.Degraded, status);
-        Assert.Contains("has 512 distinct watched keys and prefixes", description, StringComparison.Ordinal);
+        Assert.Contains("holds about 512 watches", description, StringComparison.Ordinal);
         await Polling.UntilAsync(async () =>
             (await CheckHealthAsync(services)).Description.Contains("'unreachable:'", StringComparison.Ordinal)
         );

@@ -14,8 +14,11 @@ internal sealed class WatchHubHarness
     private readonly WatchHub _hub;
 
     public WatchHubHarness(Rules rules, long bytes = 1 << 20)
+        : this(rules, new WatchLimits(bytes)) { }
+
+    public WatchHubHarness(Rules rules, WatchLimits limits)
     {
-        _hub = new WatchHub(Make.Configuration(), 3, new WatchLimits(bytes), new Random(1), rules);
+        _hub = new WatchHub(Make.Configuration(), 3, limits, new Random(1), rules);
         _hub.SetReachable([0, 1, 2, 3]);
     }
 

@@ -189,7 +189,7 @@ public sealed class NotificationLossTests
         await using var cluster = await InProcessCluster.StartAsync([1]);
         var client = FirecloudClient.For(cluster.System(0));
         using var work = new FairWorkQueue(new(), TimeProvider.System);
-        using var watches = new KeyWatches(client.Operations, work, TimeProvider.System);
+        using var watches = new KeyWatches(client.Operations, work, TimeProvider.System, maxPrefixes: 512);
         var (failing, healthy) = (new FakeSubscriber { Fails = true }, new FakeSubscriber());
         Assert.Null(await watches.SubscribeAsync(failing, new HashSet<string> { "k" }));
         Assert.Null(await watches.SubscribeAsync(healthy, new HashSet<string> { "k" }));

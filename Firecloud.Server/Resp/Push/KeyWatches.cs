@@ -50,11 +50,11 @@ internal interface IKeySubscriber
 /// <param name="time">
 /// The clock that measures how long a prefix still counts against a user's quota after its watch has ended.
 /// </param>
+/// <param name="maxPrefixes">The number of prefixes that all users together can watch.</param>
 /// <param name="warn">A callback that logs the reason why a watch failed.</param>
-internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, TimeProvider time, Action<string>? warn = null)
+internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, TimeProvider time, int maxPrefixes, Action<string>? warn = null)
     : IDisposable
 {
-    private const int MaxPrefixes = 512;
     private const int MaxPrefixesPerClient = 64;
 
     // A leading marker that turns a watch prefix into an exact key. It is an unpaired surrogate, so it cannot occur at the start
@@ -76,7 +76,7 @@ internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, Time
 
     // For each subscriber, maps each watched prefix to the user whose quota is charged for it.
     private readonly Dictionary<IKeySubscriber, Dictionary<string, Requester>> _prefixesBySubscriber = [];
-    private readonly UserPrefixQuota _quota = new(MaxPrefixes);
+    private readonly UserPrefixQuota _quota = new(maxPrefixes);
     private readonly Dictionary<string, UserFeed> _feedsByUser = [];
     private readonly CancellationTokenSource _stopping = new();
 

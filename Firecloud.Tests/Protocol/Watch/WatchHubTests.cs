@@ -289,10 +289,13 @@ public sealed class WatchHubTests
         Assert.Equal([Key], (bench.TakeResponse() ?? bench.TakeResponse())!.Missed);
     }
 
-    [Fact]
-    public void WatchHub_limits_the_number_of_watched_prefixes_per_client_and_per_principal()
+    // A channel counts with the size of its prefix, so one with 512 bytes takes the space of two watches.
+    [Theory]
+    [InlineData(2048, 512, false)]
+    [InlineData(16_384, 4, true)]
+    public void WatchHub_limits_the_watched_prefixes_per_client_and_per_principal(int maxWatches, int prefixBytes, bool hasFilter)
     {
-        var (bench, prefixes) = (new WatchHubHarness(Rules.Protocol), 0);
+        var (bench, prefixes) = (new WatchHubHarness(Rules.Protocol, new WatchLimits(1 << 20) { MaxWatches = maxWatches }), 0);
         Assert.Equal(512, WatchUntilRejected("greedy", "a"));
         Assert.Equal(896 - 512, Enumerable.Range(0, 100).Sum(port => WatchUntilRejected(port, "a")));
         Assert.Equal(64, WatchUntilRejected("other", "b"));
@@ -304,9 +307,16 @@ public sealed class WatchHubTests
         int WatchUntilRejected(object client, string principal)
         {
             var (taken, from) = (0, new Requester(client, principal, IsTrusted: false));
-            while (bench.SendAndTakeRawResponse(new WatchRequest(BitConverter.GetBytes(prefixes++), 0, 0, null), from) is null)
+            while (bench.SendAndTakeRawResponse(CreateRequest(), from) is null)
                 taken++;
             return taken;
+        }
+
+        WatchRequest CreateRequest()
+        {
+            var prefix = new byte[prefixBytes];
+            BitConverter.TryWriteBytes(prefix, prefixes++);
+            return new WatchRequest(prefix, 0, 0, null) { Filter = hasFilter ? [prefix] : [] };
         }
     }
 
