@@ -196,8 +196,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
             var (isUp, changed) = GetLink(node);
             if (isUp || responses.Count == 0)
                 responses.Add(RequestAsync(node, ActorNames.Clients, request, timeout, ended.Token));
-            Task next = Task.WhenAny([.. responses, changed]);
-            await next.WaitAsync(delay, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await SharedSignals.WaitAsync(Task.WhenAny(responses), changed, delay);
             if (responses.Find(each => each.IsCompleted) is { } response)
             {
                 responses.Remove(response);
@@ -205,6 +204,8 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
                 await ended.CancelAsync().ConfigureAwait(false);
                 return await response.ConfigureAwait(false);
             }
+            // The node may have restarted with a version that does not support the extra wait.
+            request = request with { ExtraWaitMs = 0 };
             delay = changed.IsCompleted ? FirstRepeatDelay : 2 * delay;
         }
     }

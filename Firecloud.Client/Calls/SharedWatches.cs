@@ -9,7 +9,8 @@ internal sealed class SharedWatches(NodeCalls nodes)
 {
     private const int MaxWatchedLocks = 32;
 
-    private readonly Dictionary<(string Node, ulong Channel, long After), Task<object>> _inFlightRequests = [];
+    private readonly Dictionary<(string Node, ulong Channel, long After, bool WaitsLonger), Task<object>> _inFlightRequests = [];
+    private int _stalledCount;
 
     /// <summary>
     /// Gets the semaphore that limits how many locks the client watches at a time. The limit is needed because a node allows only
@@ -17,11 +18,17 @@ internal sealed class SharedWatches(NodeCalls nodes)
     /// </summary>
     public SemaphoreSlim LockWatchSlots { get; } = new(MaxWatchedLocks);
 
+    /// <summary>Gets the queue of the watches that are starting or have lost their node.</summary>
+    public WatchTurns Starts { get; } = new(concurrentTurns: 256);
+
     /// <summary>Gets the queue of the watches that no node has accepted.</summary>
-    public WatchRetries Retries { get; } = new();
+    public WatchTurns Retries { get; } = new(concurrentTurns: 8);
 
     /// <summary>Gets the watches that are currently stalled, each with a message for the health check.</summary>
     public ConcurrentDictionary<object, string> Stalled { get; } = [];
+
+    /// <summary>Changes and returns the number of <see cref="Stalled"/> watches, without locking that dictionary.</summary>
+    public int CountStalled(int change) => Interlocked.Add(ref _stalledCount, change);
 
     /// <summary>
     /// Sends a watch request to a node. If another watch is already waiting for the same changes from that node, both watches
@@ -57,7 +64,7 @@ internal sealed class SharedWatches(NodeCalls nodes)
         out bool isInitiator
     )
     {
-        var requestKey = (node, request.Channel, request.After);
+        var requestKey = (node, request.Channel, request.After, request.ExtraWaitMs > 0);
         lock (_inFlightRequests)
         {
             isInitiator = !_inFlightRequests.TryGetValue(requestKey, out var response);

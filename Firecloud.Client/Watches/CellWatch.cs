@@ -24,6 +24,7 @@ internal sealed class CellWatch : IDisposable
     private Task<List<(Key Key, OperationResult Result)>>? _read;
     private WatchEvent? _heldBack; // The latest event, withheld because a response's final event must carry the resume token.
     private WatchToken? _token; // The last response's resume token, kept until that response's events are delivered.
+    private int _extraWaitMs;
 
     public CellWatch(StoreOperations store, int cell, WatchRequest request, WatchOptions options, CancellationToken stop)
     {
@@ -126,8 +127,13 @@ internal sealed class CellWatch : IDisposable
     // processed only afterwards, and the arrival time reveals that its changes may be older than the listed values.
     private async Task<(WatchResponse, long)> RequestAsync()
     {
-        var request = _nodes.RequestAsync(_reader.NextRequest, _stop.Token);
-        return (await _monitor.WaitAsync(request, () => _nodes.LastError).ConfigureAwait(false), _store.Time.MonotonicMs());
+        var request = _reader.NextRequest with { ExtraWaitMs = _extraWaitMs };
+        // An extended poll is not a stall, so the monitor starts only when that poll has failed.
+        var response =
+            _extraWaitMs > 0
+                ? await _nodes.PollAsync(request, _stop.Token).ConfigureAwait(false)
+                : _nodes.RequestAsync(request, _stop.Token);
+        return (await _monitor.WaitAsync(response, () => _nodes.LastError).ConfigureAwait(false), _store.Time.MonotonicMs());
     }
 
     private void OnResponse(WatchResponse response, WatchCoverage coverage, List<WatchEvent> events, long arrivedMs)
@@ -140,6 +146,7 @@ internal sealed class CellWatch : IDisposable
         foreach (var batch in keysToRead.Distinct().Where(IsInScope).Chunk(_options.ReadBatchSize))
             _batches.Enqueue(batch);
         _token = response.Token;
+        _extraWaitMs = _options.MayWaitLonger && !coverage.HasConflict ? response.ExtraWaitMs : 0;
 
         bool IsInScope(Key key) => _options.Scope?.Contains(key) != false;
     }

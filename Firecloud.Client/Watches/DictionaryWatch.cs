@@ -49,7 +49,11 @@ internal static class DictionaryWatch
         }
     }
 
-    private static async Task SignalAsync(IAsyncEnumerable<WatchEvent> changes, ChannelWriter<bool> signal, CancellationToken stop)
+    private static async Task SignalAsync(
+        IAsyncEnumerable<WatchEvent> changes,
+        ChannelWriter<bool> signal,
+        CancellationToken stop
+    )
     {
         try
         {

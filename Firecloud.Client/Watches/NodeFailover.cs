@@ -45,16 +45,22 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
     /// <param name="request">The request to send.</param>
     /// <param name="stop">A token that cancels the request.</param>
     /// <exception cref="FirecloudException">The client was closed, or it lacks the rights for the watch.</exception>
-    public async Task<WatchResponse> RequestAsync(WatchRequest request, CancellationToken stop)
+    public Task<WatchResponse> RequestAsync(WatchRequest request, CancellationToken stop) => PollAsync(request, stop).Unwrap();
+
+    /// <summary>Waits for as long as the current node serves a request.</summary>
+    /// <returns>The node's response, or the search for another node.</returns>
+    /// <inheritdoc cref="RequestAsync" path="/param|/exception"/>
+    public async Task<Task<WatchResponse>> PollAsync(WatchRequest request, CancellationToken stop)
     {
         if (!store.IsOpen || _node is not { } node || !IsMember(node))
-            return await FindNodeAsync(request, [], stop).ConfigureAwait(false);
-        var poll = store.Watches.RequestAsync(node, request, isLongPoll: true, attemptTimeout, stop);
+            return FindNodeAsync(request, [], stop);
+        var timeout = attemptTimeout + TimeSpan.FromMilliseconds(request.ExtraWaitMs);
+        var poll = store.Watches.RequestAsync(node, request, isLongPoll: true, timeout, stop);
         await WaitWhileLinkIsUpAsync(node, poll).ConfigureAwait(false);
         if (!poll.IsCompleted || !store.IsOpen)
-            return await FindNodeAsync(request, [(node, poll)], stop).ConfigureAwait(false);
-        return await TryReceiveAsync(node, () => poll, stop).ConfigureAwait(false)
-            ?? await FindNodeAsync(request, [], stop).ConfigureAwait(false);
+            return FindNodeAsync(request, [(node, poll)], stop);
+        var response = await TryReceiveAsync(node, () => poll, stop).ConfigureAwait(false);
+        return response is null ? FindNodeAsync(request, [], stop) : Task.FromResult(response);
     }
 
     /// <summary>Requests the current cluster map from the node that sent the last response.</summary>
@@ -69,10 +75,8 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
         while (!poll.IsCompleted)
         {
             var (isUp, changed) = store.Nodes.GetLink(node);
-            Task next = Task.WhenAny(poll, changed);
-            await next.WaitAsync(TimeSpan.FromMilliseconds(isUp ? Timeout.Infinite : HedgeDelayMs))
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (!next.IsCompleted)
+            await SharedSignals.WaitAsync(poll, changed, TimeSpan.FromMilliseconds(isUp ? Timeout.Infinite : HedgeDelayMs));
+            if (!changed.IsCompleted)
                 return;
         }
     }
@@ -85,11 +89,13 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
         CancellationToken stop
     )
     {
+        request = request with { ExtraWaitMs = 0 }; // Only the node that has failed offered it.
         var call = new MemberCall<string>(HedgeDelayMs, HedgeDelayMs);
         var failed = new HashSet<string>();
         var finished = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         try
         {
+            await store.Watches.Starts.WaitAsync(finished.Task, stop).ConfigureAwait(false);
             while (store.IsOpen)
             {
                 var nodes = GetNodes();
@@ -111,7 +117,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
                     continue;
                 if (failed.Count > 0)
                     await Task.Delay(RetryDelayMs, stop).ConfigureAwait(false);
-                await store.Watches.Retries.WaitForTurnAsync(finished.Task, stop).ConfigureAwait(false);
+                await store.Watches.Retries.WaitAsync(finished.Task, stop).ConfigureAwait(false);
                 failed.Clear();
                 call = new MemberCall<string>(HedgeDelayMs, HedgeDelayMs);
             }

@@ -12,7 +12,10 @@ internal sealed class PrefixSnapshots(IFirecloudClient client, string prefix)
     private readonly KeyRange _range = KeyRange.Prefix(prefix);
     private string _lastError = "";
 
-    public static bool AreEqual(IReadOnlyList<KeyValuePair<StoreKey, Entry>> left, IReadOnlyList<KeyValuePair<StoreKey, Entry>> right) =>
+    public static bool AreEqual(
+        IReadOnlyList<KeyValuePair<StoreKey, Entry>> left,
+        IReadOnlyList<KeyValuePair<StoreKey, Entry>> right
+    ) =>
         left.Count == right.Count
         && Enumerable.Range(0, left.Count).All(i => left[i].Key == right[i].Key && left[i].Value == right[i].Value);
 
@@ -37,7 +40,8 @@ internal sealed class PrefixSnapshots(IFirecloudClient client, string prefix)
                 if (await TryReadAsync(stop).ConfigureAwait(false) is { } entries)
                     return entries;
             }
-            catch (FirecloudRefusedException e) when (e.Reason is not (RefusalReason.PermissionDenied or RefusalReason.InvalidRequest))
+            catch (FirecloudRefusedException e)
+                when (e.Reason is not (RefusalReason.PermissionDenied or RefusalReason.InvalidRequest))
             {
                 _lastError = $"The keys cannot be listed. {e.Message}";
             }

@@ -17,6 +17,9 @@ internal sealed class StallMonitor(StoreOperations store, WatchRequest watch, Ac
     // 1 s to resume at the next node.
     private static readonly TimeSpan StallTimeout = TimeSpan.FromSeconds(6);
 
+    // The number of concurrent stalls that are logged. All watches of a client usually stall for the same reason.
+    private const int MaxLoggedStalls = 100;
+
     /// <summary>Waits for a cluster operation of the watch, and reports a stall if the operation takes too long.</summary>
     /// <param name="step">The operation to wait for, which retries until it succeeds.</param>
     /// <param name="lastError">A function that returns the reason why the last attempt failed.</param>
@@ -36,14 +39,14 @@ internal sealed class StallMonitor(StoreOperations store, WatchRequest watch, Ac
                 var message = Describe(++stalls * StallTimeout, lastError());
                 onStall?.Invoke(message);
                 store.Watches.Stalled[this] = message;
-                if (stalls == 1)
+                if (stalls == 1 && store.Watches.CountStalled(1) <= MaxLoggedStalls)
                     store.Log.ReportError($"{message} The client keeps retrying.");
             }
         }
         finally
         {
-            if (stalls > 0)
-                store.Watches.Stalled.TryRemove(this, out _);
+            if (stalls > 0 && store.Watches.Stalled.TryRemove(this, out _))
+                store.Watches.CountStalled(-1);
         }
     }
 

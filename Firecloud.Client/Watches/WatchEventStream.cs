@@ -41,7 +41,7 @@ internal sealed class WatchEventStream : IDisposable
         _store = store;
         _request = request;
         _stalls = new PartialStalls(options.OnStall);
-        _options = options with { OnStall = _stalls.OnStall };
+        _options = options with { OnStall = _stalls.OnStall, MayWaitLonger = options.OnStall is null };
         _coverage = coverage;
         _tokens = new ResumeTokens(request, coverage);
         _monitor = monitor;

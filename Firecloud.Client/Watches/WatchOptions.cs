@@ -55,6 +55,12 @@ public sealed record WatchOptions
     /// </summary>
     internal Func<Task>? OnProgress { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether the watch accepts a node's offer to poll less often. A watch whose owner reacts to stalls
+    /// does not, because a lost request would be noticed too late.
+    /// </summary>
+    internal bool MayWaitLonger { get; init; }
+
     /// <summary>Gets the keys that a watch of a prefix may read and report, or null if the watch is not restricted.</summary>
     internal RangeScope? Scope { get; init; }
 

@@ -17,9 +17,11 @@ internal sealed class FairQuota(int capacity)
 
     private readonly Dictionary<Requester, int> _byClient = [];
     private readonly Dictionary<string, int> _byPrincipal = [];
-    private int _used;
 
-    private int Free => capacity - _used;
+    /// <summary>Gets the number of slots that all clients hold.</summary>
+    public int Used { get; private set; }
+
+    private int Free => capacity - Used;
 
     /// <summary>Returns true if the client may use more of the resource.</summary>
     public bool Allows(Requester client) =>
@@ -50,7 +52,7 @@ internal sealed class FairQuota(int capacity)
 
     private void Adjust(Requester client, int delta)
     {
-        _used += delta;
+        Used += delta;
         Adjust(_byClient, client, delta);
         Adjust(_byPrincipal, client.Principal ?? "", delta);
     }

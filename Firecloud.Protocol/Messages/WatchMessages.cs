@@ -84,6 +84,12 @@ internal sealed record WatchRequest(byte[] Prefix, ulong Channel, long After, Wa
 
     /// <summary>Gets a value indicating whether the prefix selects names in every database, not only in database 0.</summary>
     public bool InAllDatabases { get; init; }
+
+    /// <summary>
+    /// Gets the time by which the node may extend the two seconds, in milliseconds. Send a value only to the node that has
+    /// offered it in <see cref="WatchResponse.ExtraWaitMs"/>, because a node with protocol version 11 drops such a request.
+    /// </summary>
+    public int ExtraWaitMs { get; init; }
 }
 
 /// <summary>Contains the changes to the watched keys since the previous request.</summary>
@@ -121,6 +127,9 @@ internal sealed record WatchResponse(
     /// key has no record, its first write is still in flight.
     /// </summary>
     public int UndeletedCount { get; init; }
+
+    /// <summary>Gets the <see cref="WatchRequest.ExtraWaitMs"/> that a node with many watches wants in the next request.</summary>
+    public int ExtraWaitMs { get; init; }
 }
 
 /// <summary>The state of a watched key at some point after a change.</summary>

@@ -1,20 +1,20 @@
 namespace Firecloud.Protocol.Watch;
 
-/// <summary>Tracks the channels that may have to respond, so that the cost of a flush does not depend on the quiet ones.</summary>
+/// <summary>Queues the channels that may have to respond, so that a flush does not visit the quiet ones.</summary>
 internal sealed class ActiveChannels
 {
-    /// <summary>The time after which a request receives a response without changes, in milliseconds.</summary>
-    public const long LongPollTimeoutMs = 2000;
-
-    private readonly List<WatchChannel> _channels = [];
+    private readonly Queue<WatchChannel> _channels = new();
     private readonly PriorityQueue<WatchChannel, long> _timers = new();
 
-    public IReadOnlyList<WatchChannel> All => _channels;
+    public IReadOnlyCollection<WatchChannel> All => _channels;
+
+    /// <summary>Gets the channel that has waited longest. Call <see cref="EndVisit"/> to move to the next one.</summary>
+    public WatchChannel First => _channels.Peek();
 
     public void Add(WatchChannel channel)
     {
         if (!channel.IsActive)
-            _channels.Add(channel);
+            _channels.Enqueue(channel);
         channel.IsActive = true;
     }
 
@@ -24,22 +24,32 @@ internal sealed class ActiveChannels
         while (_timers.TryPeek(out var channel, out var dueMs) && dueMs <= nowMs)
         {
             _timers.Dequeue();
-            channel.HasTimer = false;
+            if (channel.TimerMs != dueMs)
+                continue; // An earlier timer has replaced this one.
+            channel.TimerMs = long.MaxValue;
             Add(channel);
         }
     }
 
-    /// <summary>Removes the channels that have no work until a key changes, a request arrives or a long poll times out.</summary>
-    public void RemoveQuiet()
+    /// <summary>
+    /// Moves the first channel to the end if it still has work. Otherwise, removes it until a key changes, a request arrives or a
+    /// long poll times out.
+    /// </summary>
+    public void EndVisit()
     {
-        foreach (var channel in _channels)
+        var channel = _channels.Dequeue();
+        channel.IsActive = false;
+        if (channel.HasWork)
         {
-            channel.IsActive = channel.HasWork;
-            if (channel is not { IsActive: false, HasTimer: false, Waiting: [var oldest, ..] })
-                continue;
-            channel.HasTimer = true;
-            _timers.Enqueue(channel, oldest.ReceivedMs + LongPollTimeoutMs);
+            Add(channel);
+            return;
         }
-        _channels.RemoveAll(channel => !channel.IsActive);
+        var dueMs = long.MaxValue;
+        foreach (var waiting in channel.Waiting)
+            dueMs = Math.Min(dueMs, waiting.TimeoutAtMs);
+        if (dueMs >= channel.TimerMs)
+            return;
+        channel.TimerMs = dueMs;
+        _timers.Enqueue(channel, dueMs);
     }
 }

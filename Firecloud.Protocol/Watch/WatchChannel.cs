@@ -49,7 +49,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public long BufferedBytes => _states?.Bytes ?? 0;
 
     /// <summary>Gets the watch requests that are waiting for the next change to a watched key.</summary>
-    public List<(Watcher Watcher, WatchRequest Request, long ReceivedMs)> Waiting { get; } = new(capacity: 1);
+    public List<(Watcher Watcher, WatchRequest Request, long TimeoutAtMs)> Waiting { get; } = new(capacity: 1);
 
     /// <summary>Gets the watchers that are starting or resuming on this channel.</summary>
     public List<PendingWatchStart> PendingStarts { get; } = [];
@@ -74,13 +74,13 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     /// <summary>Gets or sets a value indicating whether the channel is one of the <see cref="ActiveChannels"/>.</summary>
     public bool IsActive { get; set; }
 
-    /// <summary>Gets or sets a value indicating whether a timer will make the channel active.</summary>
-    public bool HasTimer { get; set; }
+    /// <summary>Gets or sets the time at which a timer will make the channel active, in milliseconds.</summary>
+    public long TimerMs { get; set; } = long.MaxValue;
 
     /// <summary>Gets or sets a value indicating whether the change logs have been searched for the channel's keys.</summary>
     public bool HasReplayed { get; set; }
 
-    /// <summary>Gets or sets the time of the last watch request, in milliseconds.</summary>
+    /// <summary>Gets or sets the time of the last watch request plus its extra wait, in milliseconds.</summary>
     public long LastRequestMs { get; set; }
 
     /// <summary>

@@ -45,6 +45,9 @@ internal sealed class WatchChannels(WatchLimits limits)
 
     public ActiveChannels Active { get; } = new();
 
+    /// <inheritdoc cref="WatchResponse.ExtraWaitMs"/>
+    public int ExtraWaitMs => LongPolls.OfferExtraWaitMs(_requestQuota.Used);
+
     /// <summary>Gets a value indicating whether a channel has been added since the last <see cref="EndReplay"/>.</summary>
     public bool NeedsReplay => _new.Count > 0;
 

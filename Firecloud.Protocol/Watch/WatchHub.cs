@@ -42,6 +42,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private const long StartWaitForMembersMs = 200;
     private const long StartWaitForKeysMs = 1000;
 
+    // The number of responses after which a flush ends. Each response causes a request, and the node drops the requests that
+    // exceed the backlog of the hosting actor.
+    private const int MaxResponsesPerFlush = 1024;
+
     // The number of keys that one flush examines for the starting watchers of one principal before the others must wait. A
     // request of a few bytes can resume from the oldest entry of every change log.
     private const int MaxStartKeysPerFlush = 64 << 10;
@@ -84,9 +88,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     /// often.
     /// </summary>
     public bool IsBusy =>
-        _reader.IsBusy
-        || !MembersWhere(f => f.NextPollMs is not null).IsEmpty
-        || _channels.Active.All.Any(c => c.HasWork);
+        _reader.IsBusy || !MembersWhere(f => f.NextPollMs is not null).IsEmpty || _channels.Active.All.Count > 0;
 
     private Votes Votes => _configuration.Votes;
 
@@ -153,11 +155,13 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             channel.Fingerprint = GetFingerprint(channel);
             _channels.Add(channel);
         }
-        channel.LastRequestMs = nowMs;
+        var extraWaitMs = LongPolls.GetExtraWaitMs(request);
+        var timeoutAtMs = nowMs + LongPolls.TimeoutMs + extraWaitMs;
+        channel.LastRequestMs = Math.Max(channel.LastRequestMs, nowMs + extraWaitMs);
         _channels.Active.Add(channel);
         // A waiting request shares the channel's prefixes, because only the channel is charged for their size.
         if (channel.CanContinueFrom(request.Channel, request.After))
-            channel.Waiting.Add((watcher, request with { Prefix = channel.Prefix, Filter = channel.Filter }, nowMs));
+            channel.Waiting.Add((watcher, request with { Prefix = channel.Prefix, Filter = channel.Filter }, timeoutAtMs));
         else
             QueueStart(channel, watcher, request.Token, nowMs);
     }
@@ -250,8 +254,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 _channels.Active.Add(channel);
         }
         _channels.Active.AddDue(nowMs);
-        foreach (var channel in _channels.Active.All)
+        var maxResponses = Responses.Count + MaxResponsesPerFlush;
+        for (var visits = _channels.Active.All.Count; visits > 0 && Responses.Count < maxResponses; visits--)
         {
+            var channel = _channels.Active.First;
             if (CanContinueWithoutGap(tailed) && !CanContinueWithoutGap(tailed - channel.ExcludedMembers))
                 Restart(channel, nowMs);
             if (suspension is not null)
@@ -260,8 +266,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 RejectWatchers(channel, responding);
             else
                 RespondToWatchers(channel, nowMs);
+            _channels.Active.EndVisit();
         }
-        _channels.Active.RemoveQuiet();
     }
 
     private void PollMembers(long nowMs)
@@ -362,8 +368,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var kept = 0;
         for (var i = 0; i < waiting.Count; i++)
         {
-            var (watcher, request, receivedMs) = waiting[i];
-            if (request.After == channel.Next && nowMs - receivedMs < ActiveChannels.LongPollTimeoutMs)
+            var (watcher, request, timeoutAtMs) = waiting[i];
+            if (request.After == channel.Next && nowMs < timeoutAtMs)
                 waiting[kept++] = waiting[i];
             else if (!channel.CanContinueFrom(request.Channel, request.After))
                 // The changes that the watcher needs next are no longer buffered, so restart the watch from its resume token.
@@ -373,7 +379,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 responses ??= [];
                 if (!responses.TryGetValue(request.After, out var response))
                 {
-                    response = channel.CreateResponse(request.After, CreateToken(channel));
+                    response = channel.CreateResponse(request.After, CreateToken(channel)) with
+                    {
+                        ExtraWaitMs = _channels.ExtraWaitMs,
+                    };
                     responses[request.After] = response;
                 }
                 _channels.Reply(watcher, response);
@@ -413,6 +422,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             var response = new WatchResponse(channel.Id, channel.Next, CreateToken(channel), IsNewChannel: true, null, [])
             {
                 Fingerprint = channel.Fingerprint,
+                ExtraWaitMs = _channels.ExtraWaitMs,
             };
             _channels.Reply(start.Watcher, missed?.AddTo(response) ?? response);
         }

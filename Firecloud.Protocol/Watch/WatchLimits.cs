@@ -8,12 +8,12 @@ internal sealed record WatchLimits(long MaxBufferedBytes)
     public const int BytesPerChannel = 512;
 
     /// <summary>The memory of a waiting request, including its resume token and the address of its sender, in bytes.</summary>
-    public const int BytesPerRequest = 896;
+    public const int BytesPerRequest = 1280;
 
     // The node itself is the client of a watch for Redis subscribers, which takes this much additional memory.
-    private const int BytesPerRedisPrefix = 8 << 10;
+    private const int BytesPerRedisPrefix = 10 << 10;
     private const int MinRedisPrefixes = 512;
-    private const long MaxBufferShareBytes = 64 << 20;
+    private const long MaxBufferShareBytes = 32 << 20;
     private const int MaxWatchCount = 2_000_000; // The memory of all channels must fit into an int.
 
     /// <summary>Gets the maximum length of a prefix in bytes, which equals the maximum key length.</summary>

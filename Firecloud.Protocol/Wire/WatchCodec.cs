@@ -17,6 +17,7 @@ internal static class WatchCodec
     private const byte HasFingerprint = 8;
     private const byte HasExpirations = 16;
     private const byte HasUndeletedCount = 32;
+    private const byte HasExtraWait = 64; // A flag of the watch request and of its response.
     private const byte HasChangeFlags = 16; // A flag of the response to a poll of a change log.
     private const byte ChangeReplacesExpiredValue = 1;
     private const byte ChangeHasValue = 2;
@@ -26,8 +27,8 @@ internal static class WatchCodec
     private const byte HasExpired = 8;
     private const byte IsEvicted = 16;
 
-    // The first protocol version with the flags HasExpirations, HasUndeletedCount and HasChangeFlags.
-    private const byte RemovalsVersion = 12;
+    // The first protocol version with the flags HasExpirations, HasUndeletedCount, HasExtraWait and HasChangeFlags.
+    private const byte OptionalFieldsVersion = 12;
 
     public static void Write(ByteWriter writer, ChangesRequest request)
     {
@@ -57,7 +58,7 @@ internal static class WatchCodec
         writer.WriteFixed64(response.LogId);
         writer.WriteVarint((ulong)response.AgeMs);
         writer.WriteVarint((ulong)response.After);
-        var hasChangeFlags = response.Changes.Any(change => GetFlags(change) != 0) && writer.MaxVersion >= RemovalsVersion;
+        var hasChangeFlags = response.Changes.Any(change => GetFlags(change) != 0) && writer.MaxVersion >= OptionalFieldsVersion;
         writer.WriteByte((byte)((response.IsCaughtUp ? IsCaughtUp : 0) | (hasChangeFlags ? HasChangeFlags : 0)));
         writer.WriteInt32(response.Changes.Count);
         foreach (var change in response.Changes)
@@ -98,10 +99,12 @@ internal static class WatchCodec
         writer.WriteBytes(request.Prefix);
         writer.WriteFixed64(request.Channel);
         writer.WriteVarint((ulong)request.After);
+        var hasExtraWait = request.ExtraWaitMs > 0 && writer.MaxVersion >= OptionalFieldsVersion;
         var flags =
             (request.Token is null ? 0 : HasToken)
             | (request.IsExactKey ? IsExactKey : 0)
-            | (request.InAllDatabases ? InAllDatabases : 0);
+            | (request.InAllDatabases ? InAllDatabases : 0)
+            | (hasExtraWait ? HasExtraWait : 0);
         writer.WriteByte((byte)(flags | (request.Filter.Length == 0 ? 0 : HasFilter)));
         if (request.Token is not null)
             Write(writer, request.Token);
@@ -109,6 +112,8 @@ internal static class WatchCodec
             writer.WriteInt32(request.Filter.Length);
         foreach (var prefix in request.Filter)
             writer.WriteBytes(prefix);
+        if (hasExtraWait)
+            writer.WriteInt32(request.ExtraWaitMs);
     }
 
     public static WatchRequest ReadWatchRequest(ref ByteReader reader)
@@ -116,7 +121,7 @@ internal static class WatchCodec
         var prefix = reader.ReadBytes();
         var channel = reader.ReadFixed64();
         var after = ReadNonNegativeInt64(ref reader);
-        var flags = reader.ReadFlags(HasToken | IsExactKey | HasFilter | InAllDatabases);
+        var flags = reader.ReadFlags(HasToken | IsExactKey | HasFilter | InAllDatabases | HasExtraWait);
         var token = (flags & HasToken) != 0 ? ReadToken(ref reader) : null;
         var filter = (flags & HasFilter) != 0 ? ReadFilter(ref reader) : [];
         return new WatchRequest(prefix, channel, after, token)
@@ -124,14 +129,16 @@ internal static class WatchCodec
             IsExactKey = (flags & IsExactKey) != 0,
             InAllDatabases = (flags & (InAllDatabases | IsExactKey)) == InAllDatabases,
             Filter = filter,
+            ExtraWaitMs = (flags & HasExtraWait) != 0 ? reader.ReadInt32() : 0,
         };
     }
 
     public static void Write(ByteWriter writer, WatchResponse response)
     {
         var hasExpirations =
-            response.States.Any(state => state.SkippedExpirations > 0) && writer.MaxVersion >= RemovalsVersion;
-        var hasUndeletedCount = response.UndeletedCount > 0 && writer.MaxVersion >= RemovalsVersion;
+            response.States.Any(state => state.SkippedExpirations > 0) && writer.MaxVersion >= OptionalFieldsVersion;
+        var hasUndeletedCount = response.UndeletedCount > 0 && writer.MaxVersion >= OptionalFieldsVersion;
+        var hasExtraWait = response.ExtraWaitMs > 0 && writer.MaxVersion >= OptionalFieldsVersion;
         writer.WriteFixed64(response.Channel);
         writer.WriteVarint((ulong)response.UpTo);
         writer.WriteByte(
@@ -142,6 +149,7 @@ internal static class WatchCodec
                 | (response.Fingerprint == 0 ? 0 : HasFingerprint)
                 | (hasExpirations ? HasExpirations : 0)
                 | (hasUndeletedCount ? HasUndeletedCount : 0)
+                | (hasExtraWait ? HasExtraWait : 0)
             )
         );
         if (response.Fingerprint != 0)
@@ -163,13 +171,17 @@ internal static class WatchCodec
         }
         if (hasUndeletedCount)
             writer.WriteInt32(response.UndeletedCount);
+        if (hasExtraWait)
+            writer.WriteInt32(response.ExtraWaitMs);
     }
 
     public static WatchResponse ReadWatchResponse(ref ByteReader reader)
     {
         var channel = reader.ReadFixed64();
         var upTo = ReadNonNegativeInt64(ref reader);
-        var flags = reader.ReadFlags(HasToken | IsNewChannel | HasMissed | HasFingerprint | HasExpirations | HasUndeletedCount);
+        var flags = reader.ReadFlags(
+            HasToken | IsNewChannel | HasMissed | HasFingerprint | HasExpirations | HasUndeletedCount | HasExtraWait
+        );
         var fingerprint = (flags & HasFingerprint) != 0 ? reader.ReadFixed64() : 0;
         if ((flags & HasFingerprint) != 0 && fingerprint == 0)
             throw new MalformedBytesException("A watch response contains the fingerprint 0, which must be omitted.");
@@ -188,6 +200,7 @@ internal static class WatchCodec
         {
             Fingerprint = fingerprint,
             UndeletedCount = (flags & HasUndeletedCount) != 0 ? reader.ReadInt32() : 0,
+            ExtraWaitMs = (flags & HasExtraWait) != 0 ? reader.ReadInt32() : 0,
         };
     }
 

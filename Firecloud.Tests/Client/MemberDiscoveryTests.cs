@@ -106,16 +106,16 @@ public sealed class MemberDiscoveryTests
         await using var services = BuildServices(client, new ConfigurationBuilder().AddConfiguration(configuration).Build());
         using var cancellation = new CancellationTokenSource();
         var changes = new WatchOptions { OnlyChanges = true };
-        // Some watches are refused, because the memory holds 512 watches and one client may use half of it.
+        // Some watches are refused, because the memory holds 402 watches and one client may use half of it.
         var watches = Task.WhenAll(
             Enumerable
-                .Range(0, 257)
+                .Range(0, 202)
                 .Select(i => client.WatchAsync($"{i}:", changes, cancellation.Token).CountAsync(cancellation.Token).AsTask())
         );
-        await log.WaitForAsync(LogLevel.Error, "holds about 512 watches");
+        await log.WaitForAsync(LogLevel.Error, "holds about 402 watches");
         var (status, description) = await CheckHealthAsync(services);
         Assert.Equal(HealthStatus.Degraded, status);
-        Assert.Contains("holds about 512 watches", description, StringComparison.Ordinal);
+        Assert.Contains("holds about 402 watches", description, StringComparison.Ordinal);
         await Polling.UntilAsync(async () =>
             (await CheckHealthAsync(services)).Description.Contains("'unreachable:'", StringComparison.Ordinal)
         );

@@ -79,7 +79,10 @@ public sealed class WatchDictionaryTests(ClientFixture fixture) : IClassFixture<
 
         await cluster.CrashAsync(0);
         cluster.StartNode(0);
-        await events.UntilAsync(() => events.Events.Count(e => e.Kind == WatchEventKind.CaughtUp) > 1, "the listing after the gap");
+        await events.UntilAsync(
+            () => events.Events.Count(e => e.Kind == WatchEventKind.CaughtUp) > 1,
+            "the listing after the gap"
+        );
         await client.PutAsync("c", "1");
 
         Assert.Equal(["a", "b", "c"], (await next).Keys.Select(key => key.Text));

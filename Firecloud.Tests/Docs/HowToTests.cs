@@ -126,7 +126,9 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
         ];
         await Polling.UntilAsync(() => !tokens.IsEmpty);
         await _client.PutManyAsync([new("settings:colour", "green"), new("sessions:a", "ann"), new("prices:a", "7")]);
-        watches.Add(HowTo.ResumeWatchAsync(_client, tokens.First(), e => lines.Enqueue(e.Entry?.Text), _ => { }, cancellation.Token));
+        watches.Add(
+            HowTo.ResumeWatchAsync(_client, tokens.First(), e => lines.Enqueue(e.Entry?.Text), _ => { }, cancellation.Token)
+        );
         await Polling.UntilAsync(() => lines.Contains("green") && lines.Contains("sessions:a is ann") && lines.Contains("7"));
         await cancellation.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => Task.WhenAll(watches));

@@ -85,7 +85,8 @@ public sealed class NotificationLossTests
     [Fact]
     public async Task FIRECLOUD_WATCH_keeps_the_previous_watch_when_a_new_one_is_refused()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        const string Memory = "firecloud.advanced.watch.memory = 64 MiB"; // This memory allows 512 prefixes.
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Memory, [1]);
         var (clients, number) = (new List<RespTestClient>(), 0);
         await using var watch = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH", "first:"]);
         foreach (var count in new[] { 64, 64, 64, 63 })

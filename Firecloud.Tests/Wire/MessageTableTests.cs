@@ -39,6 +39,10 @@ public sealed class MessageTableTests
         Assert.Equal(0, RoundTrip(states, 11).States[0].SkippedExpirations);
         var resumed = new WatchResponse(1, 1, null, IsNewChannel: true, [Make.Key], []) { UndeletedCount = 1 };
         Assert.Equal((1, 0), (RoundTrip(resumed, 12).UndeletedCount, RoundTrip(resumed, 11).UndeletedCount));
+        var offer = resumed with { ExtraWaitMs = 300 };
+        Assert.Equal((300, 0), (RoundTrip(offer, 12).ExtraWaitMs, RoundTrip(offer, 11).ExtraWaitMs));
+        var poll = new WatchRequest([], 1, 1, null) { ExtraWaitMs = 300 };
+        Assert.Equal((300, 0), (RoundTrip(poll, 12).ExtraWaitMs, RoundTrip(poll, 11).ExtraWaitMs));
 
         static (long, long, bool) GetExpiry(Operation read) => (read.ExpiresAt, read.LeaseMs, read.ExpiresFromNow);
 

@@ -59,7 +59,8 @@ internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? c
     private HealthCheckResult CheckWatches()
     {
         var stalls = (client as FirecloudClient)?.Watches.Stalled.Values ?? [];
-        string[] errors = [.. stalls, .. FirecloudConfigurationSource.GetErrors(configuration).Except(stalls)];
+        // Thousands of watches can stall for the same reason.
+        string[] errors = [.. stalls.Take(10), .. FirecloudConfigurationSource.GetErrors(configuration).Except(stalls)];
         return errors.Length == 0
             ? HealthCheckResult.Healthy("A quorum is reachable.")
             : HealthCheckResult.Degraded(

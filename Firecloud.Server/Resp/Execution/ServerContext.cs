@@ -37,7 +37,9 @@ internal sealed class ServerContext
         Channels = new ChannelHub(Work, node.Counters);
         ScanAnchors = new ScanAnchors(node);
         Groups = new GroupExecutor(this);
-        Watches = new KeyWatches(StoreOperations.ForLocalNode(system), Work, time, node.Settings.Watches.MaxRedisPrefixes, text => Warnings.LogWarning(315, text));
+        Watches = new KeyWatches(StoreOperations.ForLocalNode(system), Work, time, node.Settings.Watches.MaxRedisPrefixes, text =>
+            Warnings.LogWarning(315, text)
+        );
         Audit = new AuditLog(node.Settings.Security.Audit, Log, time);
     }
 

@@ -52,8 +52,13 @@ internal interface IKeySubscriber
 /// </param>
 /// <param name="maxPrefixes">The number of prefixes that all users together can watch.</param>
 /// <param name="warn">A callback that logs the reason why a watch failed.</param>
-internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, TimeProvider time, int maxPrefixes, Action<string>? warn = null)
-    : IDisposable
+internal sealed class KeyWatches(
+    StoreOperations store,
+    FairWorkQueue work,
+    TimeProvider time,
+    int maxPrefixes,
+    Action<string>? warn = null
+) : IDisposable
 {
     private const int MaxPrefixesPerClient = 64;
 

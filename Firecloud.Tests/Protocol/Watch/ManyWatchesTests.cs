@@ -29,9 +29,38 @@ public sealed class ManyWatchesTests
             bench.Hub.Responses.Clear();
         }
 
-        bench.NowMs += ActiveChannels.LongPollTimeoutMs;
+        bench.NowMs += LongPolls.TimeoutMs;
         bench.Hub.Flush(bench.NowMs);
+        Assert.Equal(1024, bench.Hub.Responses.Count);
+        Assert.Equal(28_000, ((WatchResponse)bench.Hub.Responses[0].Response).ExtraWaitMs);
+        FlushAll(bench);
         Assert.Equal(96_000, bench.Hub.Responses.Count(r => r.Response is WatchResponse { States: [], Token: not null }));
+    }
+
+    [Fact]
+    public void Request_with_an_extra_wait_keeps_its_channel_and_does_not_delay_another_request()
+    {
+        var bench = new WatchHubHarness(Rules.Protocol);
+        bench.StartWatch();
+        var request = new WatchRequest([1], 0, 0, null) { IsExactKey = true };
+        var started = bench.Send(request)!;
+        Assert.Equal(0, started.ExtraWaitMs);
+        request = request with { Channel = started.Channel };
+
+        Assert.Null(bench.Send(request with { ExtraWaitMs = int.MaxValue }));
+        Assert.Null(bench.Send(request));
+
+        var secondsWithResponse = Enumerable.Range(1, 35).Where(_ => RespondsInNextSecond()).ToList();
+        Assert.Equal([2, 30], secondsWithResponse);
+
+        bool RespondsInNextSecond()
+        {
+            bench.NowMs += 900;
+            for (var member = 0; member < 4; member++)
+                bench.RespondWithChanges(member, 10 + (ulong)member, after: 0, ageMs: 5000);
+            bench.Hub.OnTick(bench.NowMs);
+            return bench.TakeResponse() is not null;
+        }
     }
 
     [Fact]
@@ -94,7 +123,7 @@ public sealed class ManyWatchesTests
             Send(i, channel: 0, token: null);
         for (var member = 0; member < 4; member++)
             bench.RespondWithChanges(member, 10 + (ulong)member, after: 0, ageMs: 5000);
-        bench.Hub.Flush(bench.NowMs);
+        FlushAll(bench);
         var responses = bench.Hub.Responses.ToArray();
         bench.Hub.Responses.Clear();
         Assert.Equal(count, responses.Length);
@@ -111,6 +140,14 @@ public sealed class ManyWatchesTests
             var request = new WatchRequest(Make.Bytes($"watch/{watch}/"), channel, 0, token);
             bench.Hub.OnRequest(request, new ReplyTarget(watch), bench.NowMs, new Requester(watch % 100, "user", false));
         }
+    }
+
+    private static void FlushAll(WatchHubHarness bench)
+    {
+        do
+        {
+            bench.Hub.Flush(bench.NowMs);
+        } while (bench.Hub.IsBusy);
     }
 
     // Publishes a state without a flush, as happens when many reads complete together.
