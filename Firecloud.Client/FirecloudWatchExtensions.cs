@@ -1,4 +1,5 @@
 using Firecloud.Client.Watches;
+using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Client;
 
@@ -39,6 +40,12 @@ public static class FirecloudWatchExtensions
     {
         ArgumentNullException.ThrowIfNull(client);
         var changes = client.WatchAsync(prefix, new WatchOptions { OnlyChanges = true }, CancellationToken.None);
-        return DictionaryWatch.RunAsync(changes, new PrefixSnapshots(client, prefix), cancellationToken);
+        var range = KeyRange.Prefix(prefix);
+        // The interface offers no access to the log and the health check, so other implementations report no failing reads.
+        var monitor = client is FirecloudClient { Operations: var store }
+            ? new StallMonitor(store, new WatchRequest(StoreKey.FromString(prefix).Bytes, 0, 0, null), onStall: null)
+            : null;
+        var snapshots = new PrefixSnapshots(stop => client.SnapshotAsync(range, stop), () => client.EntriesAsync(range), monitor);
+        return DictionaryWatch.RunAsync(changes, snapshots, cancellationToken);
     }
 }

@@ -1,15 +1,17 @@
-using Firecloud.Protocol.Messages;
-
 namespace Firecloud.Client.Watches;
 
 /// <summary>Reads all keys with a prefix at one instant, and retries until the cluster serves the read.</summary>
-/// <param name="client">The client that reads the keys.</param>
-/// <param name="prefix">The key prefix.</param>
-internal sealed class PrefixSnapshots(IFirecloudClient client, string prefix)
+/// <param name="readSnapshot">A function that reads the keys at one instant.</param>
+/// <param name="list">A function that reads the keys page by page.</param>
+/// <param name="monitor">The monitor that reports a read that keeps failing, or null.</param>
+internal sealed class PrefixSnapshots(
+    Func<CancellationToken, Task<IReadOnlyList<KeyValuePair<StoreKey, Entry>>>> readSnapshot,
+    Func<IAsyncEnumerable<KeyValuePair<StoreKey, Entry>>> list,
+    StallMonitor? monitor
+)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(500);
 
-    private readonly KeyRange _range = KeyRange.Prefix(prefix);
     private string _lastError = "";
 
     public static bool AreEqual(
@@ -23,11 +25,7 @@ internal sealed class PrefixSnapshots(IFirecloudClient client, string prefix)
     public Task<IReadOnlyList<KeyValuePair<StoreKey, Entry>>> ReadAsync(CancellationToken stop)
     {
         var read = RetryAsync(stop);
-        // The interface offers no access to the log and the health check.
-        if (client is not FirecloudClient { Operations: var store })
-            return read;
-        var monitor = new StallMonitor(store, new WatchRequest(StoreKey.FromString(prefix).Bytes, 0, 0, null), onStall: null);
-        return monitor.WaitAsync(read, () => _lastError);
+        return monitor?.WaitAsync(read, () => _lastError) ?? read;
     }
 
     private async Task<IReadOnlyList<KeyValuePair<StoreKey, Entry>>> RetryAsync(CancellationToken stop)
@@ -57,7 +55,7 @@ internal sealed class PrefixSnapshots(IFirecloudClient client, string prefix)
     {
         try
         {
-            return await client.SnapshotAsync(_range, stop).ConfigureAwait(false);
+            return await readSnapshot(stop).ConfigureAwait(false);
         }
         catch (FirecloudRefusedException e) when (e.Reason == RefusalReason.InvalidRequest)
         {
@@ -65,8 +63,8 @@ internal sealed class PrefixSnapshots(IFirecloudClient client, string prefix)
         }
         // The prefix is too large for a snapshot, or a node does not support snapshots yet. If two listings have the same
         // versions, each listed key had its version at the instant between them.
-        var first = await client.EntriesAsync(_range, limit: null, stop).ToListAsync(stop).ConfigureAwait(false);
-        var second = await client.EntriesAsync(_range, limit: null, stop).ToListAsync(stop).ConfigureAwait(false);
+        var first = await list().ToListAsync(stop).ConfigureAwait(false);
+        var second = await list().ToListAsync(stop).ConfigureAwait(false);
         return AreEqual(first, second) ? second : null;
     }
 }
