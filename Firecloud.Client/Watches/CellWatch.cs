@@ -24,6 +24,7 @@ internal sealed class CellWatch : IDisposable
     private Task<List<(Key Key, OperationResult Result)>>? _read;
     private WatchEvent? _heldBack; // The latest event, withheld because a response's final event must carry the resume token.
     private WatchToken? _token; // The last response's resume token, kept until that response's events are delivered.
+    private int _extraWaitMs;
 
     public CellWatch(StoreOperations store, int cell, WatchRequest request, WatchOptions options, CancellationToken stop)
     {
@@ -44,6 +45,9 @@ internal sealed class CellWatch : IDisposable
     /// <summary>Gets a value indicating whether the last request to the cell has failed.</summary>
     public bool IsFailing => _nodes.LastError.Length > 0;
 
+    /// <summary>Gets a value indicating whether all events of the cell's first response have been returned.</summary>
+    public bool HasCaughtUp { get; private set; }
+
     /// <summary>Starts the next long poll or key read unless one is in progress, and returns its task.</summary>
     public Task StartStep()
     {
@@ -61,7 +65,7 @@ internal sealed class CellWatch : IDisposable
     /// <summary>
     /// Processes the completed long poll or key read, and returns the events to deliver. Rethrows the exception if it failed.
     /// </summary>
-    public async ValueTask<List<WatchEvent>> EndStepAsync(WatchCoverage coverage)
+    public async ValueTask<List<WatchEvent>> EndStepAsync(WatchCoverage coverage, ResumeTokens tokens)
     {
         var request = _request;
         var read = _read;
@@ -76,9 +80,16 @@ internal sealed class CellWatch : IDisposable
             OnResponse(response, coverage, events, arrivedMs);
         }
         foreach (var (key, result) in read is null ? [] : await read.ConfigureAwait(false))
-            events.Add(WatchReads.CreateEvent(key, result) with { SkippedExpirations = _reader.OnRead(key, result, nowMs) });
+        {
+            var skippedExpirations = _reader.OnRead(key, result, nowMs);
+            if (!_reader.IsBeingCreated(key, result))
+                events.Add(WatchReads.CreateEvent(key, result) with { SkippedExpirations = skippedExpirations });
+        }
         if (_batches.Count == 0)
-            AttachToken(coverage, events);
+        {
+            HasCaughtUp = true;
+            AttachToken(coverage, tokens, events);
+        }
         else if (events.Count > 0)
         {
             _heldBack = events[^1];
@@ -116,8 +127,13 @@ internal sealed class CellWatch : IDisposable
     // processed only afterwards, and the arrival time reveals that its changes may be older than the listed values.
     private async Task<(WatchResponse, long)> RequestAsync()
     {
-        var request = _nodes.RequestAsync(_reader.NextRequest, _stop.Token);
-        return (await _monitor.WaitAsync(request, () => _nodes.LastError).ConfigureAwait(false), _store.Time.MonotonicMs());
+        var request = _reader.NextRequest with { ExtraWaitMs = _extraWaitMs };
+        // An extended poll is not a stall, so the monitor starts only when that poll has failed.
+        var response =
+            _extraWaitMs > 0
+                ? await _nodes.PollAsync(request, _stop.Token).ConfigureAwait(false)
+                : _nodes.RequestAsync(request, _stop.Token);
+        return (await _monitor.WaitAsync(response, () => _nodes.LastError).ConfigureAwait(false), _store.Time.MonotonicMs());
     }
 
     private void OnResponse(WatchResponse response, WatchCoverage coverage, List<WatchEvent> events, long arrivedMs)
@@ -130,17 +146,18 @@ internal sealed class CellWatch : IDisposable
         foreach (var batch in keysToRead.Distinct().Where(IsInScope).Chunk(_options.ReadBatchSize))
             _batches.Enqueue(batch);
         _token = response.Token;
+        _extraWaitMs = _options.MayWaitLonger && !coverage.HasConflict ? response.ExtraWaitMs : 0;
 
         bool IsInScope(Key key) => _options.Scope?.Contains(key) != false;
     }
 
-    private void AttachToken(WatchCoverage coverage, List<WatchEvent> events)
+    private void AttachToken(WatchCoverage coverage, ResumeTokens tokens, List<WatchEvent> events)
     {
         if (_token is null)
             return;
         coverage.SetToken(Cell, _token);
         _token = null;
         if (events.Count > 0)
-            events[^1] = events[^1] with { ResumeToken = FirecloudWatches.FormatToken(coverage) };
+            events[^1] = events[^1] with { ResumeToken = tokens.Issue() };
     }
 }

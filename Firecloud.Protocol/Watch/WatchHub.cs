@@ -20,29 +20,6 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Watch;
 
-/// <summary>The limits for the watches on one node.</summary>
-/// <param name="MaxBufferedBytes">The maximum total size of the key states that are buffered for watchers, in bytes.</param>
-internal sealed record WatchLimits(long MaxBufferedBytes)
-{
-    /// <summary>Gets the maximum length of a prefix in bytes, which equals the maximum key length.</summary>
-    public int MaxPrefixBytes { get; init; } = 1024;
-
-    /// <summary>Gets the maximum number of concurrently pending watch requests.</summary>
-    public int MaxPendingRequests { get; init; } = 16 * 1024;
-
-    /// <summary>Gets the maximum number of distinct keys and prefixes that can be watched concurrently.</summary>
-    public int MaxChannels { get; init; } = 1024;
-
-    /// <summary>
-    /// Gets the maximum number of changed keys that are waiting to be read. If the limit is exceeded, watchers are notified that
-    /// they may have missed changes.
-    /// </summary>
-    public int MaxPendingKeys { get; init; } = 128 * 1024;
-
-    /// <summary>Gets the maximum number of concurrent reads of changed keys.</summary>
-    public int MaxConcurrentReads { get; init; } = 512;
-}
-
 /// <summary>Polls the members' change logs and notifies watchers, for as long as the node has any watchers.</summary>
 /// <param name="configuration">The cluster configuration.</param>
 /// <param name="self">The member index of the local node.</param>
@@ -52,7 +29,6 @@ internal sealed record WatchLimits(long MaxBufferedBytes)
 internal sealed class WatchHub(Configuration configuration, int self, WatchLimits limits, Random random, Rules? rules = null)
 {
     private const long UnresponsiveAfterMs = 3000; // A healthy member responds to a poll within half of this time.
-    private const long LongPollTimeoutMs = 2000;
 
     // The delay before the next poll of a member whose last response contained only unwatched keys.
     private const long IdlePollDelayMs = 20;
@@ -66,8 +42,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private const long StartWaitForMembersMs = 200;
     private const long StartWaitForKeysMs = 1000;
 
-    // The maximum total size of the changed keys that one response lists for a resuming watcher.
-    private const int MaxMissedKeyBytes = 1 << 20;
+    // The number of responses after which a flush ends. Each response causes a request, and the node drops the requests that
+    // exceed the backlog of the hosting actor.
+    private const int MaxResponsesPerFlush = 1024;
 
     // The number of keys that one flush examines for the starting watchers of one principal before the others must wait. A
     // request of a few bytes can resume from the oldest entry of every change log.
@@ -83,6 +60,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     // The resume token of the node's first watcher. Polling of each member's change log starts at the position in this token.
     private WatchToken? _firstToken;
     private MemberSet _reachable;
+
+    // The conditions that can end the wait of any watcher, as of the last flush. Null if the configuration has changed since.
+    private (MemberSet Tailed, bool IsUnavailable, bool AreReadsFailing)? _health;
     private ulong _nonce;
     private long _startedMs = -1;
 
@@ -108,9 +88,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     /// often.
     /// </summary>
     public bool IsBusy =>
-        _reader.IsBusy
-        || !MembersWhere(f => f.NextPollMs is not null).IsEmpty
-        || _channels.All.Any(c => c.PendingStarts.Count > 0 || c.Waiting.Exists(w => w.Request.After < c.Next));
+        _reader.IsBusy || !MembersWhere(f => f.NextPollMs is not null).IsEmpty || _channels.Active.All.Count > 0;
 
     private Votes Votes => _configuration.Votes;
 
@@ -133,6 +111,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             _feeds[i].RequestSentMs = null;
         }
         _configuration = next;
+        _health = null;
         _reader.DiscardMovedKeys(next);
         foreach (var channel in _channels.All.Where(c => c.Fingerprint != GetFingerprint(c)))
             Restart(channel, nowMs);
@@ -175,12 +154,14 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             };
             channel.Fingerprint = GetFingerprint(channel);
             _channels.Add(channel);
-            ReplayRecentEntries(channel);
         }
-        channel.LastRequestMs = nowMs;
-        // A waiting request shares the channel's prefixes, because only the channels are limited to a small number.
+        var extraWaitMs = LongPolls.GetExtraWaitMs(request);
+        var timeoutAtMs = nowMs + LongPolls.TimeoutMs + extraWaitMs;
+        channel.LastRequestMs = Math.Max(channel.LastRequestMs, nowMs + extraWaitMs);
+        _channels.Active.Add(channel);
+        // A waiting request shares the channel's prefixes, because only the channel is charged for their size.
         if (channel.CanContinueFrom(request.Channel, request.After))
-            channel.Waiting.Add((watcher, request with { Prefix = channel.Prefix, Filter = channel.Filter }, nowMs));
+            channel.Waiting.Add((watcher, request with { Prefix = channel.Prefix, Filter = channel.Filter }, timeoutAtMs));
         else
             QueueStart(channel, watcher, request.Token, nowMs);
     }
@@ -190,6 +171,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         if (IsIdle || response.From >= _configuration.Members.Count)
             return;
+        ReplayRecentEntries();
         var feed = _feeds[response.From];
         feed.RequestSentMs = null;
         feed.LastResponseMs = nowMs;
@@ -250,6 +232,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         if (IsIdle)
             return;
         _startKeysByPrincipal.Clear();
+        ReplayRecentEntries();
         _reader.StartReads(nowMs);
         PollMembers(nowMs);
         var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
@@ -263,8 +246,18 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         // If reads keep failing, reject only the watchers of the affected keys. A single key can be unreadable while it is locked
         // by a transaction that depends on an unavailable cell.
         var areReadsFailing = nowMs - _reader.FailingSinceMs >= UnresponsiveAfterMs;
-        foreach (var channel in _channels.All)
+        var health = (tailed, suspension is not null || hasNoQuorum, areReadsFailing);
+        if (health != _health)
         {
+            _health = health;
+            foreach (var channel in _channels.All)
+                _channels.Active.Add(channel);
+        }
+        _channels.Active.AddDue(nowMs);
+        var maxResponses = Responses.Count + MaxResponsesPerFlush;
+        for (var visits = _channels.Active.All.Count; visits > 0 && Responses.Count < maxResponses; visits--)
+        {
+            var channel = _channels.Active.First;
             if (CanContinueWithoutGap(tailed) && !CanContinueWithoutGap(tailed - channel.ExcludedMembers))
                 Restart(channel, nowMs);
             if (suspension is not null)
@@ -273,6 +266,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 RejectWatchers(channel, responding);
             else
                 RespondToWatchers(channel, nowMs);
+            _channels.Active.EndVisit();
         }
     }
 
@@ -289,28 +283,32 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             feed.RequestSentMs = nowMs;
             var startPosition = _firstToken?.Positions.FirstOrDefault(p => p.Member == i) ?? default;
             var (log, next) = feed.LogId == 0 ? (startPosition.LogId, startPosition.Next) : (feed.LogId, feed.Next);
-            var hasWaitingStart = _channels.All.Any(c => c.PendingStarts.Exists(o => o.Nonce > feed.CaughtUpNonce));
+            var hasWaitingStart = _channels.Active.All.Any(c => c.PendingStarts.Exists(o => o.Nonce > feed.CaughtUpNonce));
             PollRequests.Add((i, new ChangesRequest(self, _configuration.Epoch, log, next, ++_nonce, hasWaitingStart)));
         }
     }
 
-    // Replays the recent change log entries for a newly watched prefix, because a write that is already logged may commit only
-    // after the watcher has started.
-    private void ReplayRecentEntries(WatchChannel channel)
+    // Replays the recent change log entries for the newly watched keys, because a write that is already logged may commit only
+    // after the watcher has started. One pass serves all channels that were opened since the last flush or log page.
+    private void ReplayRecentEntries()
     {
+        if (!_channels.NeedsReplay)
+            return;
         foreach (var feed in _feeds)
         {
             foreach (var (position, change) in feed.EntriesFrom(feed.Next - ChangeLog.LookBack))
             {
-                if (channel.Covers(change.Key) && change.Version > _reader.GetAbandonedVersion(change.Key))
+                if (_channels.IsNewlyWatched(change.Key) && change.Version > _reader.GetAbandonedVersion(change.Key))
                     ProcessLogEntry(feed, position, change);
             }
         }
+        _channels.EndReplay();
     }
 
     private void QueueStart(WatchChannel channel, Watcher watcher, WatchToken? token, long nowMs)
     {
         channel.PendingStarts.Add(new PendingWatchStart(watcher, token, channel.Next, _nonce + 1, nowMs));
+        _channels.Active.Add(channel);
         foreach (var feed in _feeds)
             feed.RequestSentMs = null; // Force a new poll, which requests an immediate response.
     }
@@ -348,7 +346,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private void Restart(WatchChannel channel, long nowMs)
     {
-        channel.Reset(NewChannelId());
+        _channels.Reset(channel, NewChannelId());
         channel.Fingerprint = GetFingerprint(channel);
         foreach (var (watcher, request, _) in channel.Waiting)
             QueueStart(channel, watcher, request.Token, nowMs);
@@ -370,8 +368,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var kept = 0;
         for (var i = 0; i < waiting.Count; i++)
         {
-            var (watcher, request, receivedMs) = waiting[i];
-            if (request.After == channel.Next && nowMs - receivedMs < LongPollTimeoutMs)
+            var (watcher, request, timeoutAtMs) = waiting[i];
+            if (request.After == channel.Next && nowMs < timeoutAtMs)
                 waiting[kept++] = waiting[i];
             else if (!channel.CanContinueFrom(request.Channel, request.After))
                 // The changes that the watcher needs next are no longer buffered, so restart the watch from its resume token.
@@ -381,7 +379,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 responses ??= [];
                 if (!responses.TryGetValue(request.After, out var response))
                 {
-                    response = channel.CreateResponse(request.After, CreateToken(channel));
+                    response = channel.CreateResponse(request.After, CreateToken(channel)) with
+                    {
+                        ExtraWaitMs = _channels.ExtraWaitMs,
+                    };
                     responses[request.After] = response;
                 }
                 _channels.Reply(watcher, response);
@@ -410,27 +411,26 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             // changes.
             if (start.UnsettledKeys is null)
             {
-                start.UnsettledKeys = [.. _reader.PendingKeys.Where(p => channel.Covers(p.Key))];
-                CountStartKeys(start, start.UnsettledKeys.Count);
+                start.UnsettledKeys = _reader.GetPendingKeys(channel, out var examined);
+                CountStartKeys(start, examined);
             }
             if (start.UnsettledKeys.Exists(p => !p.IsSettled) && waitedMs < StartWaitForKeysMs)
                 continue;
             channel.HasStartedWatchers = true;
             channel.PendingStarts.Remove(start);
             var missed = start.Token is null ? null : Resume(channel, start, responded);
-            _channels.Reply(
-                start.Watcher,
-                new WatchResponse(channel.Id, channel.Next, CreateToken(channel), IsNewChannel: true, missed, [])
-                {
-                    Fingerprint = channel.Fingerprint,
-                }
-            );
+            var response = new WatchResponse(channel.Id, channel.Next, CreateToken(channel), IsNewChannel: true, null, [])
+            {
+                Fingerprint = channel.Fingerprint,
+                ExtraWaitMs = _channels.ExtraWaitMs,
+            };
+            _channels.Reply(start.Watcher, missed?.AddTo(response) ?? response);
         }
     }
 
     // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The result
     // combines the keys in the change logs of a quorum with the keys published since the watch request arrived.
-    private List<Key>? Resume(WatchChannel channel, PendingWatchStart start, MemberSet responded)
+    private MissedKeys? Resume(WatchChannel channel, PendingWatchStart start, MemberSet responded)
     {
         var covered = MemberSet.Empty;
         var keys = channel.CanContinueFrom(channel.Id, start.After) ? channel.KeysFrom(start.After) : null;
@@ -438,7 +438,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             return null;
         // Tell the watcher to read these keys itself, because this node's reads of them are still pending. Such a read may have
         // started before the watch request, so its result may be older than a value that the watcher has already seen.
-        keys.UnionWith(start.UnsettledKeys!.Where(p => !p.IsSettled).Select(p => p.Key));
+        foreach (var pending in start.UnsettledKeys!.Where(p => !p.IsSettled))
+            keys.Add(pending.Key, pending.HasLoggedDeletion);
         var counted = WatchQuorumMembers - channel.ExcludedMembers;
         foreach (var position in start.Token!.Positions.Where(p => counted.Contains(p.Member)))
         {
@@ -450,13 +451,13 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             foreach (var (_, change) in feed.EntriesFrom(position.Next))
             {
                 if (channel.Covers(change.Key))
-                    keys.Add(change.Key);
+                    keys.Add(change.Key, change.MayRemoveValue);
             }
         }
-        if (!Votes.IsQuorum(covered & responded) || keys.Sum(k => k.Length + 20L) > MaxMissedKeyBytes)
+        if (!Votes.IsQuorum(covered & responded) || !keys.FitIntoResponse)
             return null;
         channel.ExcludedMembers = MembersWhere(_ => true) - covered;
-        return [.. keys];
+        return keys;
     }
 
     private static string GetPrincipal(PendingWatchStart start) => start.Watcher.From.Principal ?? "";

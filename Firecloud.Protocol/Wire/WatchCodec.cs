@@ -15,15 +15,20 @@ internal static class WatchCodec
     private const byte IsNewChannel = 2;
     private const byte HasMissed = 4;
     private const byte HasFingerprint = 8;
-    private const byte HasExpirations = 16; // A flag of the responses to watchers and to polls of a change log.
+    private const byte HasExpirations = 16;
+    private const byte HasUndeletedCount = 32;
+    private const byte HasExtraWait = 64; // A flag of the watch request and of its response.
+    private const byte HasChangeFlags = 16; // A flag of the response to a poll of a change log.
+    private const byte ChangeReplacesExpiredValue = 1;
+    private const byte ChangeHasValue = 2;
     private const byte HasValue = 1;
     private const byte HasExpiry = 2;
     private const byte Exists = 4;
     private const byte HasExpired = 8;
     private const byte IsEvicted = 16;
 
-    // The first protocol version with the flag HasExpirations.
-    private const byte ExpirationsVersion = 12;
+    // The first protocol version with the flags HasExpirations, HasUndeletedCount, HasExtraWait and HasChangeFlags.
+    private const byte OptionalFieldsVersion = 12;
 
     public static void Write(ByteWriter writer, ChangesRequest request)
     {
@@ -53,16 +58,15 @@ internal static class WatchCodec
         writer.WriteFixed64(response.LogId);
         writer.WriteVarint((ulong)response.AgeMs);
         writer.WriteVarint((ulong)response.After);
-        var hasExpirations =
-            response.Changes.Any(change => change.ReplacesExpiredValue) && writer.MaxVersion >= ExpirationsVersion;
-        writer.WriteByte((byte)((response.IsCaughtUp ? IsCaughtUp : 0) | (hasExpirations ? HasExpirations : 0)));
+        var hasChangeFlags = response.Changes.Any(change => GetFlags(change) != 0) && writer.MaxVersion >= OptionalFieldsVersion;
+        writer.WriteByte((byte)((response.IsCaughtUp ? IsCaughtUp : 0) | (hasChangeFlags ? HasChangeFlags : 0)));
         writer.WriteInt32(response.Changes.Count);
         foreach (var change in response.Changes)
         {
             writer.WriteKey(change.Key);
             writer.WriteVersion(change.Version);
-            if (hasExpirations)
-                writer.WriteByte(change.ReplacesExpiredValue ? (byte)1 : (byte)0);
+            if (hasChangeFlags)
+                writer.WriteByte(GetFlags(change));
         }
     }
 
@@ -74,13 +78,17 @@ internal static class WatchCodec
         var logId = reader.ReadFixed64();
         var ageMs = ReadNonNegativeInt64(ref reader);
         var after = ReadNonNegativeInt64(ref reader);
-        var flags = reader.ReadFlags(IsCaughtUp | HasExpirations);
+        var flags = reader.ReadFlags(IsCaughtUp | HasChangeFlags);
         var changes = new Change[reader.ReadCount(3)];
         for (var i = 0; i < changes.Length; i++)
         {
-            changes[i] = new Change(reader.ReadKey(), reader.ReadVersion())
+            var key = reader.ReadKey();
+            var version = reader.ReadVersion();
+            var changeFlags = (flags & HasChangeFlags) != 0 ? reader.ReadFlags(ChangeReplacesExpiredValue | ChangeHasValue) : 0;
+            changes[i] = new Change(key, version)
             {
-                ReplacesExpiredValue = (flags & HasExpirations) != 0 && reader.ReadFlags(1) != 0,
+                ReplacesExpiredValue = (changeFlags & ChangeReplacesExpiredValue) != 0,
+                HasValue = (changeFlags & ChangeHasValue) != 0,
             };
         }
         return new ChangesResponse(from, epoch, nonce, logId, ageMs, after, changes, (flags & IsCaughtUp) != 0);
@@ -91,10 +99,12 @@ internal static class WatchCodec
         writer.WriteBytes(request.Prefix);
         writer.WriteFixed64(request.Channel);
         writer.WriteVarint((ulong)request.After);
+        var hasExtraWait = request.ExtraWaitMs > 0 && writer.MaxVersion >= OptionalFieldsVersion;
         var flags =
             (request.Token is null ? 0 : HasToken)
             | (request.IsExactKey ? IsExactKey : 0)
-            | (request.InAllDatabases ? InAllDatabases : 0);
+            | (request.InAllDatabases ? InAllDatabases : 0)
+            | (hasExtraWait ? HasExtraWait : 0);
         writer.WriteByte((byte)(flags | (request.Filter.Length == 0 ? 0 : HasFilter)));
         if (request.Token is not null)
             Write(writer, request.Token);
@@ -102,6 +112,8 @@ internal static class WatchCodec
             writer.WriteInt32(request.Filter.Length);
         foreach (var prefix in request.Filter)
             writer.WriteBytes(prefix);
+        if (hasExtraWait)
+            writer.WriteInt32(request.ExtraWaitMs);
     }
 
     public static WatchRequest ReadWatchRequest(ref ByteReader reader)
@@ -109,7 +121,7 @@ internal static class WatchCodec
         var prefix = reader.ReadBytes();
         var channel = reader.ReadFixed64();
         var after = ReadNonNegativeInt64(ref reader);
-        var flags = reader.ReadFlags(HasToken | IsExactKey | HasFilter | InAllDatabases);
+        var flags = reader.ReadFlags(HasToken | IsExactKey | HasFilter | InAllDatabases | HasExtraWait);
         var token = (flags & HasToken) != 0 ? ReadToken(ref reader) : null;
         var filter = (flags & HasFilter) != 0 ? ReadFilter(ref reader) : [];
         return new WatchRequest(prefix, channel, after, token)
@@ -117,13 +129,16 @@ internal static class WatchCodec
             IsExactKey = (flags & IsExactKey) != 0,
             InAllDatabases = (flags & (InAllDatabases | IsExactKey)) == InAllDatabases,
             Filter = filter,
+            ExtraWaitMs = (flags & HasExtraWait) != 0 ? reader.ReadInt32() : 0,
         };
     }
 
     public static void Write(ByteWriter writer, WatchResponse response)
     {
         var hasExpirations =
-            response.States.Any(state => state.SkippedExpirations > 0) && writer.MaxVersion >= ExpirationsVersion;
+            response.States.Any(state => state.SkippedExpirations > 0) && writer.MaxVersion >= OptionalFieldsVersion;
+        var hasUndeletedCount = response.UndeletedCount > 0 && writer.MaxVersion >= OptionalFieldsVersion;
+        var hasExtraWait = response.ExtraWaitMs > 0 && writer.MaxVersion >= OptionalFieldsVersion;
         writer.WriteFixed64(response.Channel);
         writer.WriteVarint((ulong)response.UpTo);
         writer.WriteByte(
@@ -133,6 +148,8 @@ internal static class WatchCodec
                 | (response.Missed is null ? 0 : HasMissed)
                 | (response.Fingerprint == 0 ? 0 : HasFingerprint)
                 | (hasExpirations ? HasExpirations : 0)
+                | (hasUndeletedCount ? HasUndeletedCount : 0)
+                | (hasExtraWait ? HasExtraWait : 0)
             )
         );
         if (response.Fingerprint != 0)
@@ -152,13 +169,19 @@ internal static class WatchCodec
             if (hasExpirations)
                 writer.WriteInt32(state.SkippedExpirations);
         }
+        if (hasUndeletedCount)
+            writer.WriteInt32(response.UndeletedCount);
+        if (hasExtraWait)
+            writer.WriteInt32(response.ExtraWaitMs);
     }
 
     public static WatchResponse ReadWatchResponse(ref ByteReader reader)
     {
         var channel = reader.ReadFixed64();
         var upTo = ReadNonNegativeInt64(ref reader);
-        var flags = reader.ReadFlags(HasToken | IsNewChannel | HasMissed | HasFingerprint | HasExpirations);
+        var flags = reader.ReadFlags(
+            HasToken | IsNewChannel | HasMissed | HasFingerprint | HasExpirations | HasUndeletedCount | HasExtraWait
+        );
         var fingerprint = (flags & HasFingerprint) != 0 ? reader.ReadFixed64() : 0;
         if ((flags & HasFingerprint) != 0 && fingerprint == 0)
             throw new MalformedBytesException("A watch response contains the fingerprint 0, which must be omitted.");
@@ -173,10 +196,15 @@ internal static class WatchCodec
             if ((flags & HasExpirations) != 0)
                 states[i] = states[i] with { SkippedExpirations = reader.ReadInt32() };
         }
-        return new WatchResponse(channel, upTo, token, (flags & IsNewChannel) != 0, missed, states) { Fingerprint = fingerprint };
+        return new WatchResponse(channel, upTo, token, (flags & IsNewChannel) != 0, missed, states)
+        {
+            Fingerprint = fingerprint,
+            UndeletedCount = (flags & HasUndeletedCount) != 0 ? reader.ReadInt32() : 0,
+            ExtraWaitMs = (flags & HasExtraWait) != 0 ? reader.ReadInt32() : 0,
+        };
     }
 
-    /// <summary>Writes a watch resume token in binary form. The text form of a token encodes the same bytes.</summary>
+    /// <summary>Writes a watch resume token in binary form. The text form of a token contains the same bytes.</summary>
     public static void Write(ByteWriter writer, WatchToken token)
     {
         writer.WriteInt32(token.Positions.Count);
@@ -204,6 +232,9 @@ internal static class WatchCodec
         }
         return new WatchToken(positions);
     }
+
+    private static byte GetFlags(in Change change) =>
+        (byte)((change.ReplacesExpiredValue ? ChangeReplacesExpiredValue : 0) | (change.HasValue ? ChangeHasValue : 0));
 
     private static void Write(ByteWriter writer, in WatchedState state)
     {

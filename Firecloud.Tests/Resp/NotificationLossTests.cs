@@ -85,7 +85,8 @@ public sealed class NotificationLossTests
     [Fact]
     public async Task FIRECLOUD_WATCH_keeps_the_previous_watch_when_a_new_one_is_refused()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        const string Memory = "firecloud.advanced.watch.memory = 64 MiB"; // This memory allows 512 prefixes.
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Memory, [1]);
         var (clients, number) = (new List<RespTestClient>(), 0);
         await using var watch = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH", "first:"]);
         foreach (var count in new[] { 64, 64, 64, 63 })
@@ -166,7 +167,7 @@ public sealed class NotificationLossTests
         await using var cluster = await InProcessCluster.StartAsync([1], Http);
         var web = await cluster.StartWebServerAsync(0);
         using var http = new HttpClient { Timeout = Timeout };
-        var unknown = Firecloud.Protocol.Wire.WatchTokens.Format([new(0, 0, new([new(0, 1, 0)]))]);
+        var unknown = Firecloud.Protocol.Wire.WatchTokens.Format(new([], 0, 0, null), [new(0, 0, new([new(0, 1, 0)]))]);
         var gap = await ReadAsync($"after={unknown}", 2);
         Assert.Equal("event: gap", gap[1]);
         Assert.Equal("event: gap", (await ReadAsync($"after={gap[0]["id: ".Length..]}", 2))[1]);
@@ -189,7 +190,7 @@ public sealed class NotificationLossTests
         await using var cluster = await InProcessCluster.StartAsync([1]);
         var client = FirecloudClient.For(cluster.System(0));
         using var work = new FairWorkQueue(new(), TimeProvider.System);
-        using var watches = new KeyWatches(client.Operations, work, TimeProvider.System);
+        using var watches = new KeyWatches(client.Operations, work, TimeProvider.System, maxPrefixes: 512);
         var (failing, healthy) = (new FakeSubscriber { Fails = true }, new FakeSubscriber());
         Assert.Null(await watches.SubscribeAsync(failing, new HashSet<string> { "k" }));
         Assert.Null(await watches.SubscribeAsync(healthy, new HashSet<string> { "k" }));
