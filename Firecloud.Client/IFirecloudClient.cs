@@ -458,7 +458,8 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <param name="options">The options that control how the watch starts, or null to use the defaults.</param>
     /// <param name="cancellationToken">A token that stops the watch.</param>
     /// <exception cref="ArgumentException">
-    /// The key or prefix is null or exceeds the cluster's key size limit, or the resume token is invalid.
+    /// The key or prefix is null or exceeds the cluster's key size limit, or the resume token is invalid or belongs to another
+    /// key or prefix.
     /// </exception>
     /// <exception cref="FirecloudRefusedException">The client was disposed while the watch was running.</exception>
     /// <exception cref="OperationCanceledException">The watch was cancelled.</exception>

@@ -94,7 +94,7 @@ public sealed class QueueJob<T>
     public DateTimeOffset EnqueuedAt => StreamCodec.GetTime(_delivery.Id);
 
     /// <summary>Removes the job from the queue, even if it has been delivered again. The call is safe to repeat.</summary>
-    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <param name="cancellationToken">A token that cancels the operation until it has started.</param>
     /// <returns>False if the job had already been acknowledged.</returns>
     /// <inheritdoc cref="IFirecloudClient.PutAsync" path="/exception"/>
     public Task<bool> AcknowledgeAsync(CancellationToken cancellationToken = default) =>

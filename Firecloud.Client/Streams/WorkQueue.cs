@@ -12,11 +12,12 @@ internal sealed record Delivery(StreamId Id, byte[] Value, long Count);
 
 /// <summary>Implements <see cref="FirecloudQueue{T}"/> on a stream with one consumer group. See docs/internals/coordination.md.</summary>
 #pragma warning disable CA1001 // The semaphore has no wait handle, and so nothing to dispose.
-internal sealed class WorkQueue(StoreOperations store, Key key, QueueOptions options)
+internal sealed class WorkQueue
 #pragma warning restore CA1001
 {
     private const int MaxScanIntervalMs = 1000;
     private const int FirstScanStep = 64;
+    private const int MaxBatchBytes = 4 << 20;
 
     // The delivery time of a job that its worker has released, which makes it overdue.
     private const long ReleasedMs = 0;
@@ -26,28 +27,44 @@ internal sealed class WorkQueue(StoreOperations store, Key key, QueueOptions opt
     // All workers share one name, because the stream would keep the consumer of every process that has ever run.
     private static readonly byte[] ConsumerName = [.. "firecloud"u8];
 
-    private readonly KeyChanges _changes = new(store, key);
+    private readonly StoreOperations _store;
+    private readonly Key _key;
+    private readonly long _visibilityMs;
+    private readonly KeyChanges _changes;
+
+    // One edit for many workers rewrites the pages of the stream only once.
+    private readonly Batcher<ValueTuple, Delivery?> _takes;
+    private readonly Batcher<StreamId, bool> _acknowledgments;
 
     // Only one idle worker waits for a change, so that a new job does not wake all of them.
     private readonly SemaphoreSlim _idleTurn = new(1);
-    private readonly long _visibilityMs = (long)options.VisibilityTimeout.TotalMilliseconds;
     private long _nextScanMs = long.MinValue;
 
-    public StoreOperations Store => store;
+    public WorkQueue(StoreOperations store, Key key, QueueOptions options)
+    {
+        _store = store;
+        _key = key;
+        _visibilityMs = (long)options.VisibilityTimeout.TotalMilliseconds;
+        _changes = new(store, key);
+        _takes = new(workers => EditAsync((stream, nowMs) => Take(stream, nowMs, workers.Length), CancellationToken.None));
+        _acknowledgments = new(ids => EditAsync((stream, _) => Acknowledge(stream, ids), CancellationToken.None));
+    }
+
+    public StoreOperations Store => _store;
 
     private long ScanIntervalMs => Math.Min(MaxScanIntervalMs, _visibilityMs / 4);
 
     // A search for overdue jobs reads all pending entries, which is too expensive for every delivery.
-    private bool IsScanDue => store.Time.MonotonicMs() >= Volatile.Read(ref _nextScanMs);
+    private bool IsScanDue => _store.Time.MonotonicMs() >= Volatile.Read(ref _nextScanMs);
 
-    public StreamAppend CreateAppend(byte[] value) => new(key, value, (stream, _) => GetOrAddGroup(stream));
+    public StreamAppend CreateAppend(byte[] value) => new(_key, value, (stream, _) => GetOrAddGroup(stream));
 
     public Task<long> CountAsync(CancellationToken token) => ReadAsync(stream => stream?.Length ?? 0, token);
 
     public Task<Delivery?> TryReceiveAsync(CancellationToken token)
     {
         Volatile.Write(ref _nextScanMs, long.MinValue);
-        return TryTakeAsync(token);
+        return EditAsync((stream, nowMs) => Take(stream, nowMs, workers: 1)[0], token);
     }
 
     public async IAsyncEnumerable<Delivery> ConsumeAsync([EnumeratorCancellation] CancellationToken token)
@@ -68,13 +85,7 @@ internal sealed class WorkQueue(StoreOperations store, Key key, QueueOptions opt
     }
 
     public Task<bool> AcknowledgeAsync(Delivery delivery, CancellationToken token) =>
-        EditAsync(
-            (stream, _) =>
-                stream.FindGroup(GroupName) is { } group
-                && new StreamRemoval(stream, ReferencePolicy.RequireAcknowledged).AcknowledgeAndRemove(group, [delivery.Id])
-                    is not [RemovalResult.NotFound],
-            token
-        );
+        _acknowledgments.RunAsync(delivery.Id, token);
 
     public Task<bool> ExtendAsync(Delivery delivery, CancellationToken token) =>
         EditAsync((stream, nowMs) => TrySetTime(stream, delivery, deliveredAtMs: nowMs, nowMs), token);
@@ -141,18 +152,33 @@ internal sealed class WorkQueue(StoreOperations store, Key key, QueueOptions opt
         }
     }
 
-    private Task<Delivery?> TryTakeAsync(CancellationToken token) => EditAsync(Take, token);
-
-    private Delivery? Take(StreamTree stream, long nowMs)
+    private static bool[] Acknowledge(StreamTree stream, StreamId[] ids)
     {
+        if (stream.FindGroup(GroupName) is not { } group)
+            return new bool[ids.Length];
+        var results = new StreamRemoval(stream, ReferencePolicy.RequireAcknowledged).AcknowledgeAndRemove(group, ids);
+        return Array.ConvertAll(results, result => result != RemovalResult.NotFound);
+    }
+
+    private Task<Delivery?> TryTakeAsync(CancellationToken token) => _takes.RunAsync(default, token);
+
+    // Returns a job or null for each worker. Only a null for the first one shows that there is no job.
+    private Delivery?[] Take(StreamTree stream, long nowMs, int workers)
+    {
+        var jobs = new Delivery?[workers];
         if (!stream.Exists)
-            return null;
+            return jobs;
         var group = GetOrAddGroup(stream);
+        var taken = 0;
         if (IsScanDue && TakeOverdue(group, nowMs) is { } overdue)
-            return overdue;
-        return group.DeliverNew(ConsumerName, count: 1, needsAck: true, nowMs) is [var entry]
-            ? new Delivery(entry.Id, StreamCodec.GetValue(entry), Count: 1)
-            : null;
+            jobs[taken++] = overdue;
+        foreach (
+            var entry in taken == workers
+                ? []
+                : group.DeliverNew(ConsumerName, workers - taken, needsAck: true, nowMs, MaxBatchBytes)
+        )
+            jobs[taken++] = new Delivery(entry.Id, StreamCodec.GetValue(entry), Count: 1);
+        return jobs;
     }
 
     private Delivery? TakeOverdue(ConsumerGroup group, long nowMs)
@@ -167,20 +193,20 @@ internal sealed class WorkQueue(StoreOperations store, Key key, QueueOptions opt
                     StreamPendingEntry.AddDeliveries(pending.DeliveryCount, 1)
                 );
         }
-        Volatile.Write(ref _nextScanMs, store.Time.MonotonicMs() + ScanIntervalMs);
+        Volatile.Write(ref _nextScanMs, _store.Time.MonotonicMs() + ScanIntervalMs);
         return null;
     }
 
     private Task<T> EditAsync<T>(Func<StreamTree, long, T> edit, CancellationToken token)
     {
         T? result = default;
-        var write = GroupWrite.For(key, (stream, nowMs) => result = edit(stream, nowMs), bytes: 0);
-        return store.CallInGroupAsync(write, _ => result!, token);
+        var write = GroupWrite.For(_key, (stream, nowMs) => result = edit(stream, nowMs), bytes: 0);
+        return _store.CallInGroupAsync(write, _ => result!, token);
     }
 
     private async Task<T> ReadAsync<T>(Func<StreamTree?, T> read, CancellationToken token)
     {
-        var reader = await CollectionReader.OpenAsync(store, key.Bytes, token).ConfigureAwait(false);
+        var reader = await CollectionReader.OpenAsync(_store, _key.Bytes, token).ConfigureAwait(false);
         return await reader.ReadStreamAsync(count: 1, (stream, _) => read(stream)).ConfigureAwait(false);
     }
 

@@ -169,6 +169,22 @@ public sealed class AttachedKeyTests(TestClusterFixture fixture)
     }
 
     [Fact]
+    public async Task Redis_clients_see_no_expiration_and_their_copy_is_a_plain_key()
+    {
+        await using (var lease = await Client.GrantLeaseAsync(Hour))
+        {
+            await Client.PutAsync("key", "1", Expiry.With(lease));
+            Assert.Equal(-1, (await fixture.RedisAsync("TTL", $"{_prefix}key")).Number);
+            Assert.Equal(1, (await fixture.RedisAsync("COPY", $"{_prefix}key", $"{_prefix}copy")).Number);
+        }
+        Assert.Equal(["copy"], await ListAsync());
+        Assert.Equal(
+            0,
+            (await fixture.Other.RunAsync($"{_prefix}copy", Operation.Get with { ReturnsExpiry = true }, null, default)).ExpiresAt
+        );
+    }
+
+    [Fact]
     public async Task Backup_omits_attached_keys()
     {
         await using var source = await FirecloudTestCluster.StartAsync();

@@ -84,5 +84,20 @@ public sealed class PrefixViewTests(TestClusterFixture fixture)
         Assert.Equal(new Flag(5), events["b"].Entry?.Value);
     }
 
+    [Fact]
+    public async Task Dictionary_of_a_view_has_relative_keys_and_follows_a_lease()
+    {
+        using var timeout = new CancellationTokenSource(Polling.Timeout);
+        var services = Client.WithPrefix(_tenant);
+        var lease = await services.GrantLeaseAsync(TimeSpan.FromHours(1));
+        await services.PutAsync("api", "10.0.0.7", Expiry.With(lease));
+        await using var registry = services.WatchDictionaryAsync("", timeout.Token).GetAsyncEnumerator();
+        Assert.True(await registry.MoveNextAsync());
+        Assert.Equal("10.0.0.7", registry.Current["api"].Text);
+        await lease.DisposeAsync();
+        while (registry.Current.Count > 0)
+            Assert.True(await registry.MoveNextAsync());
+    }
+
     private sealed record Flag(int Percent);
 }

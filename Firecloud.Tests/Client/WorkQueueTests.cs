@@ -90,6 +90,17 @@ public sealed class WorkQueueTests(TestClusterFixture fixture)
     }
 
     [Fact]
+    public async Task Concurrent_acknowledgments_of_one_job_succeed_once()
+    {
+        await Queue.EnqueueAsync(1);
+        await Queue.EnqueueAsync(2);
+        QueueJob<int>[] jobs = [(await Queue.TryReceiveAsync())!, (await Queue.TryReceiveAsync())!];
+        var results = await Task.WhenAll(jobs.SelectMany(job => Enumerable.Repeat(job, 4)).Select(job => job.AcknowledgeAsync()));
+        Assert.Equal(2, results.Count(isRemoved => isRemoved));
+        Assert.Equal(0, await Queue.CountAsync());
+    }
+
+    [Fact]
     public async Task Transaction_enqueues_together_with_its_writes()
     {
         await Client.TransactAsync(async tx =>

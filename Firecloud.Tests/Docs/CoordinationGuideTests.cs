@@ -25,7 +25,9 @@ public sealed class CoordinationGuideTests(TestClusterFixture fixture)
             await Polling.UntilAsync(async () => (await _client.GetAsync("orders:position"))?.Text == end);
             await stop.CancelAsync();
             // The response to the put may still have been on its way.
-            Assert.True(await Record.ExceptionAsync(() => reading) is OperationCanceledException or FirecloudOutcomeUnknownException);
+            Assert.True(
+                await Record.ExceptionAsync(() => reading) is OperationCanceledException or FirecloudOutcomeUnknownException
+            );
         }
     }
 
@@ -44,7 +46,9 @@ public sealed class CoordinationGuideTests(TestClusterFixture fixture)
     [Fact]
     public async Task Lease_sample_registers_a_service_only_while_it_serves()
     {
-        await HowTo.RegisterAsync(_client, "10.0.0.7:80", async _ => Assert.NotNull(await _client.GetAsync("services/api/10.0.0.7:80")));
+        await HowTo.RegisterAsync(_client, "10.0.0.7:80", async _ =>
+            Assert.NotNull(await _client.GetAsync("services/api/10.0.0.7:80"))
+        );
         Assert.Equal(0, await _client.CountAsync(KeyRange.All));
     }
 }

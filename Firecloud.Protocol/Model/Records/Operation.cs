@@ -262,8 +262,11 @@ internal record Operation
         };
 
     /// <summary>Like <see cref="WithExpiryOf"/>, but a sliding expiration keeps its deadline.</summary>
+    /// <remarks>The copy of an attached value is not attached, because its lock does not list the new key.</remarks>
     internal Operation WithDeadlineOf(long expiresAt, long leaseMs) =>
-        leaseMs > 0 && expiresAt > 0 ? WithSlidingExpiryUntil(expiresAt, leaseMs) : WithExpiryOf(expiresAt, leaseMs);
+        leaseMs > 0 && expiresAt > 0
+            ? WithSlidingExpiryUntil(expiresAt, leaseMs)
+            : WithExpiryOf(AttachedExpiry.IsMark(expiresAt) ? 0 : expiresAt, leaseMs);
 
     /// <summary>Returns a copy of this put or update that sets a sliding expiration, which ends at the given time.</summary>
     /// <param name="expiresAt">The time at which the value expires unless it is used, in Unix milliseconds.</param>

@@ -42,5 +42,8 @@ internal static class AttachmentMutants
     ];
 
     private static Mutant Create(string name, string description, Patch patch, string unitTest) =>
-        PatchedMutants.Create(name, description, TransactionSwarms.AllFaults, patch) with { UnitTest = unitTest };
+        PatchedMutants.Create(name, description, TransactionSwarms.AllFaults, patch) with
+        {
+            UnitTest = unitTest,
+        };
 }

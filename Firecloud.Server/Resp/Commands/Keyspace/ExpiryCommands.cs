@@ -128,7 +128,7 @@ internal static class ExpiryCommands
                 writer.Error(error);
             else if (get.Result.Value is null)
                 writer.Integer(-2);
-            else if (get.Result.ExpiresAt is var expiresAt && expiresAt == 0)
+            else if (get.Result.ExpiresAt is var expiresAt && (expiresAt == 0 || AttachedExpiry.IsMark(expiresAt)))
                 writer.Integer(-1);
             else
                 writer.Integer(RoundToUnit(isAbsolute ? expiresAt : Math.Max(0, expiresAt - get.Result.OwnerEarliestMs), unitMs));
