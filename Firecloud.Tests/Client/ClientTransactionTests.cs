@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
-using System.Globalization;
 using Firecloud.Client;
 using Firecloud.Tests.Docs;
 using Xunit;

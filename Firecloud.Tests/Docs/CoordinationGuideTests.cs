@@ -46,8 +46,8 @@ public sealed class CoordinationGuideTests(TestClusterFixture fixture)
     [Fact]
     public async Task Lease_sample_registers_a_service_only_while_it_serves()
     {
-        await HowTo.RegisterAsync(_client, "10.0.0.7:80", async _ =>
-            Assert.NotNull(await _client.GetAsync("services/api/10.0.0.7:80"))
+        await HowTo.RegisterAsync(_client, "10.0.0.7:80", async lost =>
+            Assert.NotNull(await _client.GetAsync("services/api/10.0.0.7:80", lost))
         );
         Assert.Equal(0, await _client.CountAsync(KeyRange.All));
     }
