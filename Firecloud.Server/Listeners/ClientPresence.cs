@@ -21,6 +21,9 @@ internal sealed class ClientPresence : IRemoteClient
     // A virtual machine that resumes delivers its queued packets shortly before the node notices the pause.
     private const int ResumeToleranceMs = 100;
 
+    private const int MaxStallMs = 4;
+    private const int MaxAgeAttempts = 4;
+
     private readonly Lock _lock = new();
     private readonly Interruptions _interruptions;
     private readonly ArrivalClock _arrivals;
@@ -44,7 +47,7 @@ internal sealed class ClientPresence : IRemoteClient
         _socket = connection.Features.Get<IConnectionSocketFeature>()?.Socket;
         _receivedMs = _time.MonotonicMs();
         // The connection may have waited in the accept backlog.
-        _connectedMs = _receivedMs - TcpProgress.GetInputAgeMs(_socket);
+        _connectedMs = GetTimeMs(TcpProgress.GetInputAgeMs);
         connection.ConnectionClosed.UnsafeRegister(static self => ((ClientPresence)self!).OnClosed(), this);
     }
 
@@ -66,7 +69,7 @@ internal sealed class ClientPresence : IRemoteClient
         lock (_lock)
         {
             // The commands may have waited behind commands that an outage has held up.
-            Volatile.Write(ref _receivedMs, MayHaveLeft() ? nowMs - TcpProgress.GetInputAgeMs(_socket) : nowMs);
+            Volatile.Write(ref _receivedMs, MayHaveLeft() ? GetTimeMs(TcpProgress.GetInputAgeMs) : nowMs);
             if (hasWaited || HasLateInput(pause, outage))
                 Observe(nowMs);
             if (!HasClosed)
@@ -77,7 +80,7 @@ internal sealed class ClientPresence : IRemoteClient
             }
             // A QUIT or a command of another thread can directly precede the close of a client that has waited for long.
             _hasWaitedForEarlierInput |= hasWaited && _presentUs > 0 && _closedMs - (_presentUs / 1000) >= MinWaitMs;
-            var inputMs = nowMs - TcpProgress.GetInputAgeMs(_socket);
+            var inputMs = GetTimeMs(TcpProgress.GetInputAgeMs);
             Volatile.Write(ref _arrivedUs, Math.Max(_arrivedUs, inputMs * 1000));
             _presentUs = Math.Max(_presentUs, GetSentMs(inputMs, pause, outage) * 1000);
         }
@@ -127,10 +130,22 @@ internal sealed class ClientPresence : IRemoteClient
         return followsPause && inputMs <= pause!.InputEndMs ? pause.StartMs : inputMs;
     }
 
+    // A stall between the clock and the age would date the input too early, so that its client would seem to have waited.
+    private long GetTimeMs(Func<Socket?, long> getAgeMs)
+    {
+        for (var attempt = 1; ; attempt++)
+        {
+            var nowMs = _time.MonotonicMs();
+            var ageMs = getAgeMs(_socket);
+            if (_time.MonotonicMs() - nowMs <= MaxStallMs || attempt == MaxAgeAttempts)
+                return nowMs - ageMs;
+        }
+    }
+
     private void OnClosed()
     {
         lock (_lock)
-            _closedMs ??= _time.MonotonicMs() - TcpProgress.GetCloseAgeMs(_socket);
+            _closedMs ??= GetTimeMs(TcpProgress.GetCloseAgeMs);
     }
 
     private void Observe(long nowMs)
