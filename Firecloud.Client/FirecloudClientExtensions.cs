@@ -180,6 +180,8 @@ public static class FirecloudClientExtensions
     )
     {
         ArgumentNullException.ThrowIfNull(namePrefix);
+        ArgumentOutOfRangeException.ThrowIfLessThan(duration, LockOptions.MinLease);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(duration, LockOptions.MaxLease);
         var options = new LockOptions { Lease = duration, Watch = false };
         return client.LockAsync($"{namePrefix}{Guid.NewGuid():N}", options, cancellationToken);
     }

@@ -42,8 +42,9 @@ public static class FirecloudWatchExtensions
         var changes = client.WatchAsync(prefix, new WatchOptions { OnlyChanges = true }, CancellationToken.None);
         var range = KeyRange.Prefix(prefix);
         // The interface offers no access to the log and the health check, so other implementations report no failing reads.
-        var monitor = client is FirecloudClient { Operations: var store }
-            ? new StallMonitor(store, new WatchRequest(StoreKey.FromString(prefix).Bytes, 0, 0, null), onStall: null)
+        var (inner, fullPrefix) = client is PrefixedClient view ? (view.Inner, view.Prefix.Text + prefix) : (client, prefix);
+        var monitor = inner is FirecloudClient { Operations: var store }
+            ? new StallMonitor(store, new WatchRequest(StoreKey.FromString(fullPrefix).Bytes, 0, 0, null), onStall: null)
             : null;
         var snapshots = new PrefixSnapshots(stop => client.SnapshotAsync(range, stop), () => client.EntriesAsync(range), monitor);
         return DictionaryWatch.RunAsync(changes, snapshots, cancellationToken);

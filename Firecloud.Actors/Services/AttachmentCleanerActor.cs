@@ -1,7 +1,7 @@
 // The attachment cleaner removes the keys of the locks whose holders have crashed. Every member runs one.
 //
 //   Receives               From              Sends
-//   MembershipViewChanged  NodeActor         StoreQuery to the replica, if this member has just become responsible
+//   MembershipViewChanged  NodeActor         StoreQuery to the replica, if this member has just become usable
 //   StoreQueryCompleted    ReplicaActor      StoreQuery, until it has listed all heads and buckets
 //   AttachmentStored       ReplicaActor (*)  PendingRequest to the coordinator, to check a lock or prune a bucket
 //   Tick                   its timer         PendingRequest to the coordinator, to check the locks that are due
@@ -24,7 +24,7 @@ namespace Firecloud.Actors.Services;
 
 /// <summary>
 /// Runs <see cref="AttachmentCleanup"/> for each lock with attached keys when its lease is due, and for each bucket that has
-/// grown. Only the lowest-numbered responsive member does this work, but it is harmless if several members do.
+/// grown. The lowest-numbered responsive member goes first. The others follow, because its store may be full or behind.
 /// </summary>
 /// <param name="node">The context of the node.</param>
 /// <param name="replica">The node's replica actor.</param>
@@ -35,6 +35,7 @@ internal sealed class AttachmentCleanerActor(NodeContext node, IActorRef replica
 {
     private const int TickMs = 100;
     private const int RetryAfterMs = 250;
+    private const int FollowAfterMs = 500;
     private const int TimeoutMs = 10_000;
     private const int MaxConcurrentCleanups = 32;
 
@@ -51,7 +52,8 @@ internal sealed class AttachmentCleanerActor(NodeContext node, IActorRef replica
     private readonly Dictionary<Key, long> _dueMs = [];
     private readonly HashSet<Key> _running = [];
     private KeyQuery? _query;
-    private bool _isResponsible;
+    private bool _isUsable;
+    private bool _isFirst;
 
     public ITimerScheduler Timers { get; set; } = null!;
 
@@ -64,9 +66,10 @@ internal sealed class AttachmentCleanerActor(NodeContext node, IActorRef replica
         switch (message)
         {
             case MembershipViewChanged view:
-                SetResponsible(view.IsFirstResponsive(node.Self));
+                _isFirst = view.IsFirstResponsive(node.Self);
+                SetUsable(view.Usable.Contains(node.Self));
                 break;
-            case AttachmentStored stored when _isResponsible && NeedsCleanup(stored.Key, stored.Value):
+            case AttachmentStored stored when _isUsable && NeedsCleanup(stored.Key, stored.Value):
                 Schedule(stored.Key, NowMs);
                 break;
             case StoreQueryCompleted completed when completed.Query == _query:
@@ -77,7 +80,7 @@ internal sealed class AttachmentCleanerActor(NodeContext node, IActorRef replica
                 break;
             case CleanupEnded ended:
                 _running.Remove(ended.Key);
-                if (_isResponsible && ended.NextMs is { } nextMs)
+                if (_isUsable && ended.NextMs is { } nextMs)
                     Schedule(ended.Key, nextMs);
                 break;
             case Status.Failure failure:
@@ -89,14 +92,14 @@ internal sealed class AttachmentCleanerActor(NodeContext node, IActorRef replica
     private static bool NeedsCleanup(Key key, byte[] value) =>
         AttachmentKeys.IsHead(key.Span) || (AttachmentKeys.Contains(key.Span) && AttachmentBucket.NeedsPruning(value));
 
-    private void SetResponsible(bool isResponsible)
+    private void SetUsable(bool isUsable)
     {
-        if (isResponsible == _isResponsible)
+        if (isUsable == _isUsable)
             return;
-        _isResponsible = isResponsible;
+        _isUsable = isUsable;
         _queue.Clear();
         _dueMs.Clear();
-        _query = isResponsible ? new KeyQuery(AttachmentKeys.Interval) : null;
+        _query = isUsable ? new KeyQuery(AttachmentKeys.Interval) : null;
         if (_query is not null)
             replica.Tell(_query, Self);
     }
@@ -121,7 +124,7 @@ internal sealed class AttachmentCleanerActor(NodeContext node, IActorRef replica
 
     private void StartDue()
     {
-        var nowMs = NowMs;
+        var nowMs = NowMs - (_isFirst ? 0 : FollowAfterMs);
         while (_running.Count < MaxConcurrentCleanups && _queue.TryPeek(out var key, out var dueMs) && dueMs <= nowMs)
         {
             _queue.Dequeue();

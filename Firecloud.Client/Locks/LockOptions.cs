@@ -3,6 +3,9 @@ namespace Firecloud.Client;
 /// <summary>The options for acquiring and holding a distributed lock.</summary>
 public sealed record LockOptions
 {
+    internal static readonly TimeSpan MinLease = TimeSpan.FromSeconds(1);
+    internal static readonly TimeSpan MaxLease = TimeSpan.FromHours(1);
+
     /// <summary>
     /// Gets how long the lock remains valid after its last renewal. If the holder crashes, other processes wait up to this long
     /// to acquire the lock. The default is 15 seconds.
@@ -13,7 +16,7 @@ public sealed record LockOptions
         get;
         init =>
             field =
-                value >= TimeSpan.FromSeconds(1) && value <= TimeSpan.FromHours(1)
+                value >= MinLease && value <= MaxLease
                     ? value
                     : throw new ArgumentOutOfRangeException(
                         nameof(Lease),

@@ -41,6 +41,8 @@ internal sealed class Batcher<TItem, TResult>(Func<TItem[], Task<TResult[]>> run
 
     private async Task RunBatchesAsync()
     {
+        // The callers that another batch has just woken together should also join the next one together.
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         while (TakeBatch() is [_, ..] batch)
         {
             try

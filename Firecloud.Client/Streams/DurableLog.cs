@@ -16,6 +16,8 @@ internal sealed class DurableLog(StoreOperations store, Key key, LogOptions opti
 
     public StoreOperations Store => store;
 
+    public Key Key => key;
+
     public StreamAppend CreateAppend(byte[] value) => new(key, value, Trim);
 
     public Task<StreamPosition> GetEndAsync(CancellationToken token) =>
@@ -71,8 +73,8 @@ internal sealed class DurableLog(StoreOperations store, Key key, LogOptions opti
         {
             var cause =
                 stored < added
-                    ? $"has lost {added - stored} entries after the position {start} to its retention or to a deletion"
-                    : $"does not contain the position {start}. It has been deleted, replaced or restored from an earlier backup";
+                    ? $"has lost {added - stored} entries after the position {start.Format(key)} to its retention or to a deletion"
+                    : $"does not contain the position {start.Format(key)}. It has been deleted, replaced or restored from an earlier backup";
             throw new LogTrimmedException(
                 $"The log {Escaping.Word(key.Span)} {cause}. Rebuild the reader's state, and continue from a new position."
             );

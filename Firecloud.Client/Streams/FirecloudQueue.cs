@@ -87,6 +87,9 @@ public sealed class QueueJob<T>
     /// <exception cref="JsonException">The value is not valid for the type. The job can still be acknowledged.</exception>
     public T Value => _value();
 
+    /// <summary>Gets the stored bytes of the value, even if they are not valid for the type.</summary>
+    public StoreValue RawValue => _delivery.Value;
+
     /// <summary>Gets the number of times that the job has been delivered, which is 1 in its first delivery.</summary>
     public long DeliveryCount => _delivery.Count;
 
@@ -107,10 +110,12 @@ public sealed class QueueJob<T>
     public Task<bool> ExtendAsync(CancellationToken cancellationToken = default) =>
         _queue.ExtendAsync(_delivery, cancellationToken);
 
-    /// <summary>Ends the visibility timeout of the job, so that it is delivered again now.</summary>
-    /// <inheritdoc cref="ExtendAsync" path="/param|/returns|/exception"/>
-    public Task<bool> ReleaseAsync(CancellationToken cancellationToken = default) =>
-        _queue.ReleaseAsync(_delivery, cancellationToken);
+    /// <summary>Shortens the visibility timeout of the job, so that it is delivered again after a delay.</summary>
+    /// <param name="delay">The delay, from zero to the visibility timeout.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <inheritdoc cref="ExtendAsync" path="/returns|/exception"/>
+    public Task<bool> ReleaseAsync(TimeSpan delay = default, CancellationToken cancellationToken = default) =>
+        _queue.ReleaseAsync(_delivery, delay, cancellationToken);
 }
 
 /// <summary>The options of a queue's workers. All workers of a queue should use the same options.</summary>

@@ -39,6 +39,7 @@ internal sealed class WorkQueue
     // Only one idle worker waits for a change, so that a new job does not wake all of them.
     private readonly SemaphoreSlim _idleTurn = new(1);
     private long _nextScanMs = long.MinValue;
+    private volatile bool _tookOnlyOverdue;
 
     public WorkQueue(StoreOperations store, Key key, QueueOptions options)
     {
@@ -46,7 +47,7 @@ internal sealed class WorkQueue
         _key = key;
         _visibilityMs = (long)options.VisibilityTimeout.TotalMilliseconds;
         _changes = new(store, key);
-        _takes = new(workers => EditAsync((stream, nowMs) => Take(stream, nowMs, workers.Length), CancellationToken.None));
+        _takes = new(workers => TakeAsync(workers.Length, CancellationToken.None));
         _acknowledgments = new(ids => EditAsync((stream, _) => Acknowledge(stream, ids), CancellationToken.None));
     }
 
@@ -61,10 +62,10 @@ internal sealed class WorkQueue
 
     public Task<long> CountAsync(CancellationToken token) => ReadAsync(stream => stream?.Length ?? 0, token);
 
-    public Task<Delivery?> TryReceiveAsync(CancellationToken token)
+    public async Task<Delivery?> TryReceiveAsync(CancellationToken token)
     {
         Volatile.Write(ref _nextScanMs, long.MinValue);
-        return EditAsync((stream, nowMs) => Take(stream, nowMs, workers: 1)[0], token);
+        return (await TakeAsync(workers: 1, token).ConfigureAwait(false))[0];
     }
 
     public async IAsyncEnumerable<Delivery> ConsumeAsync([EnumeratorCancellation] CancellationToken token)
@@ -90,12 +91,20 @@ internal sealed class WorkQueue
     public Task<bool> ExtendAsync(Delivery delivery, CancellationToken token) =>
         EditAsync((stream, nowMs) => TrySetTime(stream, delivery, deliveredAtMs: nowMs, nowMs), token);
 
-    public async Task<bool> ReleaseAsync(Delivery delivery, CancellationToken token)
+    public async Task<bool> ReleaseAsync(Delivery delivery, TimeSpan delay, CancellationToken token)
     {
-        var isReleased = await EditAsync((stream, nowMs) => TrySetTime(stream, delivery, ReleasedMs, nowMs), token)
-            .ConfigureAwait(false);
-        Volatile.Write(ref _nextScanMs, long.MinValue);
+        ArgumentOutOfRangeException.ThrowIfLessThan(delay, TimeSpan.Zero);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(delay, TimeSpan.FromMilliseconds(_visibilityMs));
+        var isReleased = await EditAsync(Release, token).ConfigureAwait(false);
+        if (delay == TimeSpan.Zero)
+            Volatile.Write(ref _nextScanMs, long.MinValue);
         return isReleased;
+
+        bool Release(StreamTree stream, long nowMs)
+        {
+            var deliveredAtMs = delay == TimeSpan.Zero ? ReleasedMs : nowMs - _visibilityMs + (long)delay.TotalMilliseconds;
+            return TrySetTime(stream, delivery, deliveredAtMs, nowMs);
+        }
     }
 
     private static ConsumerGroup GetOrAddGroup(StreamTree stream)
@@ -162,6 +171,13 @@ internal sealed class WorkQueue
 
     private Task<Delivery?> TryTakeAsync(CancellationToken token) => _takes.RunAsync(default, token);
 
+    private async Task<Delivery?[]> TakeAsync(int workers, CancellationToken token)
+    {
+        var jobs = await EditAsync((stream, nowMs) => Take(stream, nowMs, workers), token).ConfigureAwait(false);
+        _tookOnlyOverdue = jobs is [{ Count: > 1 }];
+        return jobs;
+    }
+
     // Returns a job or null for each worker. Only a null for the first one shows that there is no job.
     private Delivery?[] Take(StreamTree stream, long nowMs, int workers)
     {
@@ -170,7 +186,9 @@ internal sealed class WorkQueue
             return jobs;
         var group = GetOrAddGroup(stream);
         var taken = 0;
-        if (IsScanDue && TakeOverdue(group, nowMs) is { } overdue)
+        // Overdue and new jobs take turns, so that a job that keeps failing does not hold up the others.
+        var prefersNew = _tookOnlyOverdue && stream.CountAfter(group.State.LastId) > 0;
+        if (!prefersNew && IsScanDue && TakeOverdue(group, nowMs) is { } overdue)
             jobs[taken++] = overdue;
         foreach (
             var entry in taken == workers

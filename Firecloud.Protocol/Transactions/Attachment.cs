@@ -43,7 +43,7 @@ internal sealed class Attachment(byte[] lockName, byte[] holder)
             run(_head, Operation.Put(holder));
         var bucket = GetBucket(key);
         var listed = run(bucket, Operation.Get).Value;
-        if (!AttachmentBucket.Decode(listed).Contains(key))
+        if (!AttachmentBucket.Contains(listed, key))
             run(bucket, Operation.Put(AttachmentBucket.Add(listed, key)));
         return null;
     }

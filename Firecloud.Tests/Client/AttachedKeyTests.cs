@@ -212,6 +212,22 @@ public sealed class AttachedKeyTests(TestClusterFixture fixture)
         await Polling.UntilAsync(async () => await cluster.Client.CountAsync(KeyRange.All) == 0);
     }
 
+    [Fact, Trait("Category", "Extended")]
+    public async Task Other_nodes_remove_the_keys_that_the_full_store_of_the_first_node_lacks()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
+        await cluster.CrashAsync(0);
+        cluster.StartNode(0, "firecloud.storage.memory-limit = 2 MiB");
+        await cluster.UntilAsync(0, Settling.AllVote);
+        await using var client = await FirecloudClient.ConnectAsync($"{cluster.GetEndpoint(1)},operationTimeout=30s");
+        for (var i = 0; i < 50; i++)
+            await client.PutAsync($"filler/{i}", new byte[100_000]);
+        var lease = await client.GrantLeaseAsync(TimeSpan.FromSeconds(2));
+        await client.PutAsync("attached", "1", Expiry.With(lease));
+        ((FirecloudLock)lease).Abandon();
+        await Polling.UntilAsync(async () => await client.GetAsync("attached") is null);
+    }
+
     private static KeyValuePair<StoreKey, StoreValue>[] CreateRows(int count, string prefix = "") =>
         [.. Enumerable.Range(0, count).Select(i => new KeyValuePair<StoreKey, StoreValue>($"{prefix}{i:D5}", "1"))];
 

@@ -200,10 +200,17 @@ public sealed class DurableLogTests(TestClusterFixture fixture)
         Assert.Equal(1, (await next).Value);
     }
 
+    [Fact]
+    public async Task Position_of_another_log_is_rejected()
+    {
+        var position = await Client.GetLog($"{_key}/other").AppendAsync("1");
+        Assert.Throws<ArgumentException>(() => Log.ReadAsync(position));
+    }
+
     [Theory]
     [InlineData("")]
     [InlineData("1700000000000-0")]
-    [InlineData("1-0/-1")]
+    [InlineData("1-0/00000000/-1")]
     public void Malformed_position_is_rejected(string position) =>
         Assert.Throws<ArgumentException>(() => Log.ReadAsync(position));
 

@@ -90,6 +90,28 @@ public sealed class WorkQueueTests(TestClusterFixture fixture)
     }
 
     [Fact]
+    public async Task Job_that_is_always_released_does_not_hold_up_the_others()
+    {
+        await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => Queue.EnqueueAsync(1)));
+        var failing = (await Queue.TryReceiveAsync())!;
+        await failing.ReleaseAsync();
+        await foreach (var job in Queue.ConsumeAsync().Take(6))
+            await (job.Id == failing.Id ? job.ReleaseAsync() : job.AcknowledgeAsync());
+        Assert.Equal(1, await Queue.CountAsync());
+    }
+
+    [Fact]
+    public async Task Job_that_is_released_with_a_delay_returns_after_it()
+    {
+        await Queue.EnqueueAsync(1);
+        Assert.True(await (await Queue.TryReceiveAsync())!.ReleaseAsync(Hour * 0.2));
+        fixture.Cluster.Clock.Advance(Hour * 0.1);
+        Assert.Null(await Queue.TryReceiveAsync());
+        fixture.Cluster.Clock.Advance(Hour * 0.2);
+        Assert.Equal(2, (await Queue.TryReceiveAsync())?.DeliveryCount);
+    }
+
+    [Fact]
     public async Task Concurrent_acknowledgments_of_one_job_succeed_once()
     {
         await Queue.EnqueueAsync(1);

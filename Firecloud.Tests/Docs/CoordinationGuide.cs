@@ -36,7 +36,12 @@ internal static class CoordinationGuide
         // End of the code sample in log.md.
     }
 
-    public static async Task WorkAsync(IFirecloudClient client, Func<Mail, ValueTask> send, CancellationToken cancellationToken)
+    public static async Task WorkAsync(
+        IFirecloudClient client,
+        Func<Mail, ValueTask> send,
+        Action<string> log,
+        CancellationToken cancellationToken
+    )
     {
         // Start of the code sample in queue.md.
         var mail = client.GetQueue("mail").As<Mail>();
@@ -44,11 +49,18 @@ internal static class CoordinationGuide
 
         await foreach (var job in mail.ConsumeAsync(cancellationToken))
         {
-            if (job.DeliveryCount <= 5)
-                await send(job.Value);
-            else
-                await client.GetQueue("mail:failed").As<Mail>().EnqueueAsync(job.Value, cancellationToken);
-            await job.AcknowledgeAsync(cancellationToken);
+            try
+            {
+                if (job.DeliveryCount <= 5)
+                    await send(job.Value);
+                else
+                    await client.GetQueue("mail:failed").EnqueueAsync(job.RawValue, cancellationToken);
+                await job.AcknowledgeAsync(cancellationToken);
+            }
+            catch (Exception e) when (!cancellationToken.IsCancellationRequested)
+            {
+                log($"The job {job.Id} has failed, and will be delivered again: {e.Message}");
+            }
         }
         // End of the code sample in queue.md.
     }

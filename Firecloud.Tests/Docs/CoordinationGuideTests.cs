@@ -32,13 +32,27 @@ public sealed class CoordinationGuideTests(TestClusterFixture fixture)
     }
 
     [Fact]
-    public async Task Queue_sample_sends_and_acknowledges_its_job()
+    public async Task Queue_sample_sends_its_job_and_sets_an_invalid_one_aside()
     {
         using var stop = new CancellationTokenSource(Polling.Timeout);
         var sent = Channel.CreateUnbounded<CoordinationGuide.Mail>();
-        var working = CoordinationGuide.WorkAsync(_client, mail => sent.Writer.WriteAsync(mail), stop.Token);
+        var errors = Channel.CreateUnbounded<string>();
+        await _client.GetQueue("mail").EnqueueAsync("not JSON");
+        var working = CoordinationGuide.WorkAsync(
+            _client,
+            mail => sent.Writer.WriteAsync(mail),
+            line => errors.Writer.TryWrite(line),
+            stop.Token
+        );
         Assert.Equal("Welcome", (await sent.Reader.ReadAsync(stop.Token)).Subject);
+        await Polling.UntilAsync(async () => await _client.GetQueue("mail").CountAsync() == 1);
+        for (var delivery = 1; delivery <= 5; delivery++)
+        {
+            await errors.Reader.ReadAsync(stop.Token);
+            fixture.Cluster.Clock.Advance(TimeSpan.FromMinutes(1));
+        }
         await Polling.UntilAsync(async () => await _client.GetQueue("mail").CountAsync() == 0);
+        Assert.Equal("not JSON", (await _client.GetQueue("mail:failed").TryReceiveAsync())?.Value.Text);
         await stop.CancelAsync();
         Assert.True(await Record.ExceptionAsync(() => working) is OperationCanceledException or FirecloudOutcomeUnknownException);
     }

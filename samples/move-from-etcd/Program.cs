@@ -34,5 +34,10 @@ async Task KeepRunningAsync(Func<CancellationToken, Task> run)
             Console.WriteLine($"{run.Method.Name} has stopped: {e.Message}");
             await Task.Delay(200);
         }
+        catch
+        {
+            await stop.CancelAsync(); // An error that a retry cannot cure, such as a trimmed log, ends the instance.
+            throw;
+        }
     }
 }

@@ -37,6 +37,9 @@ internal static class AttachmentBucket
         return writer.ToArray();
     }
 
+    /// <summary>Returns true if a bucket lists a key. The search of its bytes spares most writes the decoding.</summary>
+    public static bool Contains(byte[]? value, Key key) => value.AsSpan().IndexOf(key.Span) >= 0 && Decode(value).Contains(key);
+
     /// <summary>Returns the data keys of a bucket. A client writes the bucket, so its contents cannot be trusted.</summary>
     public static List<Key> Decode(byte[]? value)
     {
