@@ -46,14 +46,16 @@ public sealed class FirecloudQueue<T>
     /// <param name="cancellationToken">A token that stops the worker.</param>
     /// <exception cref="FirecloudRefusedException">The key is not a stream, or the client may not write it.</exception>
     public IAsyncEnumerable<QueueJob<T>> ConsumeAsync(CancellationToken cancellationToken = default) =>
-        _queue.ConsumeAsync(cancellationToken).Select(ToJob);
+        _queue.ConsumeAsync(cancellationToken).Select(received => ToJob(received.Job, received.Next));
 
     /// <summary>Receives the next job without waiting, or returns null if there is none.</summary>
     /// <param name="cancellationToken">A token that cancels the operation.</param>
     /// <exception cref="FirecloudRefusedException">No job was received.</exception>
     /// <exception cref="FirecloudOutcomeUnknownException">A job may stay invisible until its visibility timeout.</exception>
     public async Task<QueueJob<T>?> TryReceiveAsync(CancellationToken cancellationToken = default) =>
-        await _queue.TryReceiveAsync(cancellationToken).ConfigureAwait(false) is { } delivery ? ToJob(delivery) : null;
+        await _queue.TryReceiveAsync(cancellationToken).ConfigureAwait(false) is { } delivery
+            ? ToJob(delivery, next: null)
+            : null;
 
     /// <summary>Returns the number of jobs that have not been acknowledged, including those that workers have received.</summary>
     /// <param name="cancellationToken">A token that cancels the operation.</param>
@@ -62,7 +64,8 @@ public sealed class FirecloudQueue<T>
 
     internal StreamAppend CreateAppend(T value) => _queue.CreateAppend(_codec.Encode(value));
 
-    private QueueJob<T> ToJob(Delivery delivery) => new(_queue, delivery, _codec.DecodeLater(delivery.Value));
+    private QueueJob<T> ToJob(Delivery delivery, NextJob? next) =>
+        new(_queue, delivery, next, _codec.DecodeLater(delivery.Value));
 }
 
 /// <summary>A job that a worker has received from a <see cref="FirecloudQueue{T}"/>.</summary>
@@ -71,12 +74,14 @@ public sealed class QueueJob<T>
 {
     private readonly WorkQueue _queue;
     private readonly Delivery _delivery;
+    private readonly NextJob? _next;
     private readonly Func<T> _value;
 
-    internal QueueJob(WorkQueue queue, Delivery delivery, Func<T> value)
+    internal QueueJob(WorkQueue queue, Delivery delivery, NextJob? next, Func<T> value)
     {
         _queue = queue;
         _delivery = delivery;
+        _next = next;
         _value = value;
     }
 
@@ -101,7 +106,7 @@ public sealed class QueueJob<T>
     /// <returns>False if the job had already been acknowledged.</returns>
     /// <inheritdoc cref="IFirecloudClient.PutAsync" path="/exception"/>
     public Task<bool> AcknowledgeAsync(CancellationToken cancellationToken = default) =>
-        _queue.AcknowledgeAsync(_delivery, cancellationToken);
+        _queue.AcknowledgeAsync(_delivery, _next, cancellationToken);
 
     /// <summary>Restarts the visibility timeout of the job.</summary>
     /// <param name="cancellationToken">A token that cancels the operation.</param>

@@ -7,9 +7,6 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Streams;
 
-/// <summary>One delivery of a job. The count tells it from the other deliveries of the same job.</summary>
-internal sealed record Delivery(StreamId Id, byte[] Value, long Count);
-
 /// <summary>Implements <see cref="FirecloudQueue{T}"/> on a stream with one consumer group. See docs/internals/coordination.md.</summary>
 #pragma warning disable CA1001 // The semaphore has no wait handle, and so nothing to dispose.
 internal sealed class WorkQueue
@@ -33,8 +30,7 @@ internal sealed class WorkQueue
     private readonly KeyChanges _changes;
 
     // One edit for many workers rewrites the pages of the stream only once.
-    private readonly Batcher<ValueTuple, Delivery?> _takes;
-    private readonly Batcher<StreamId, bool> _acknowledgments;
+    private readonly Batcher<Exchange, (bool IsAcknowledged, Delivery? Job)> _exchanges;
 
     // Only one idle worker waits for a change, so that a new job does not wake all of them.
     private readonly SemaphoreSlim _idleTurn = new(1);
@@ -47,8 +43,7 @@ internal sealed class WorkQueue
         _key = key;
         _visibilityMs = (long)options.VisibilityTimeout.TotalMilliseconds;
         _changes = new(store, key);
-        _takes = new(workers => TakeAsync(workers.Length, CancellationToken.None));
-        _acknowledgments = new(ids => EditAsync((stream, _) => Acknowledge(stream, ids), CancellationToken.None));
+        _exchanges = new(exchanges => ExchangeAsync(exchanges, CancellationToken.None));
     }
 
     public StoreOperations Store => _store;
@@ -65,28 +60,50 @@ internal sealed class WorkQueue
     public async Task<Delivery?> TryReceiveAsync(CancellationToken token)
     {
         Volatile.Write(ref _nextScanMs, long.MinValue);
-        return (await TakeAsync(workers: 1, token).ConfigureAwait(false))[0];
+        return (await ExchangeAsync([Exchange.TakeOnly], token).ConfigureAwait(false))[0].Job;
     }
 
-    public async IAsyncEnumerable<Delivery> ConsumeAsync([EnumeratorCancellation] CancellationToken token)
+    public async IAsyncEnumerable<(Delivery Job, NextJob Next)> ConsumeAsync([EnumeratorCancellation] CancellationToken token)
     {
+        var next = new NextJob(GiveBackAsync);
         _changes.AddReader();
         try
         {
-            while (true)
+            for (var isFirst = true; ; isFirst = false)
             {
-                yield return await _changes.RetryAsync(() => TryTakeAsync(token), token).ConfigureAwait(false)
+                token.ThrowIfCancellationRequested();
+                var job = await next.ClaimAsync().ConfigureAwait(false)
+                    ?? await _changes.RetryAsync(() => TryTakeAsync(token), token).ConfigureAwait(false)
                     ?? await WaitForJobAsync(token).ConfigureAwait(false);
+                // A caller that wants only one job should not take a second.
+                if (!isFirst)
+                    next.OnDelivered(job);
+                yield return (job, next);
             }
         }
         finally
         {
             _changes.RemoveReader();
+            if (await next.ClaimAsync().ConfigureAwait(false) is { } unused)
+                await GiveBackAsync(unused).ConfigureAwait(false);
         }
     }
 
-    public Task<bool> AcknowledgeAsync(Delivery delivery, CancellationToken token) =>
-        _acknowledgments.RunAsync(delivery.Id, token);
+    public async Task<bool> AcknowledgeAsync(Delivery delivery, NextJob? next, CancellationToken token)
+    {
+        var taken = new TaskCompletionSource<Delivery?>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var exchange = new Exchange(delivery.Id, WantsJob: next?.TryReserve(delivery, taken.Task) == true);
+        (bool IsAcknowledged, Delivery? Job) result = default;
+        try
+        {
+            result = await _exchanges.RunAsync(exchange, token).ConfigureAwait(false);
+            return result.IsAcknowledged;
+        }
+        finally
+        {
+            taken.SetResult(result.Job);
+        }
+    }
 
     public Task<bool> ExtendAsync(Delivery delivery, CancellationToken token) =>
         EditAsync((stream, nowMs) => TrySetTime(stream, delivery, deliveredAtMs: nowMs, nowMs), token);
@@ -116,12 +133,16 @@ internal sealed class WorkQueue
         return new ConsumerGroup(stream, group);
     }
 
-    private static bool TrySetTime(StreamTree stream, Delivery delivery, long deliveredAtMs, long nowMs)
+    private static bool TrySetTime(StreamTree stream, Delivery delivery, long deliveredAtMs, long nowMs, bool isUndone = false)
     {
         var group = stream.FindGroup(GroupName);
         if (group?.FindPending([delivery.Id]) is not [var pending] || pending.DeliveryCount != delivery.Count)
             return false;
-        group.Assign(ConsumerName, nowMs, [pending with { DeliveredAtMs = deliveredAtMs }]);
+        group.Assign(
+            ConsumerName,
+            nowMs,
+            [pending with { DeliveredAtMs = deliveredAtMs, DeliveryCount = delivery.Count - (isUndone ? 1 : 0) }]
+        );
         return true;
     }
 
@@ -163,26 +184,48 @@ internal sealed class WorkQueue
 
     private static bool[] Acknowledge(StreamTree stream, StreamId[] ids)
     {
-        if (stream.FindGroup(GroupName) is not { } group)
+        if (ids is [] || stream.FindGroup(GroupName) is not { } group)
             return new bool[ids.Length];
         var results = new StreamRemoval(stream, ReferencePolicy.RequireAcknowledged).AcknowledgeAndRemove(group, ids);
         return Array.ConvertAll(results, result => result != RemovalResult.NotFound);
     }
 
-    private Task<Delivery?> TryTakeAsync(CancellationToken token) => _takes.RunAsync(default, token);
+    private async Task<Delivery?> TryTakeAsync(CancellationToken token) =>
+        (await _exchanges.RunAsync(Exchange.TakeOnly, token).ConfigureAwait(false)).Job;
 
-    private async Task<Delivery?[]> TakeAsync(int workers, CancellationToken token)
+    private async Task<(bool IsAcknowledged, Delivery? Job)[]> ExchangeAsync(Exchange[] exchanges, CancellationToken token)
     {
-        var jobs = await EditAsync((stream, nowMs) => Take(stream, nowMs, workers), token).ConfigureAwait(false);
-        _tookOnlyOverdue = jobs is [{ Count: > 1 }];
-        return jobs;
+        StreamId[] ids = [.. exchanges.Select(exchange => exchange.Acknowledged).OfType<StreamId>()];
+        var workers = exchanges.Count(exchange => exchange.WantsJob);
+        var (acknowledged, jobs) = await EditAsync(
+                (stream, nowMs) => (Acknowledge(stream, ids), Take(stream, nowMs, workers)),
+                token
+            )
+            .ConfigureAwait(false);
+        if (workers > 0)
+            _tookOnlyOverdue = jobs is [{ Count: > 1 }];
+        var (nextId, nextJob) = (0, 0);
+        return Array.ConvertAll(exchanges, exchange =>
+            (exchange.Acknowledged is not null && acknowledged[nextId++], exchange.WantsJob ? jobs[nextJob++] : null)
+        );
+    }
+
+    // After a failure, the job returns with its visibility timeout.
+    private async Task GiveBackAsync(Delivery delivery)
+    {
+        Task edit = EditAsync(
+            (stream, nowMs) => TrySetTime(stream, delivery, ReleasedMs, nowMs, isUndone: true),
+            CancellationToken.None
+        );
+        await edit.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Volatile.Write(ref _nextScanMs, long.MinValue);
     }
 
     // Returns a job or null for each worker. Only a null for the first one shows that there is no job.
     private Delivery?[] Take(StreamTree stream, long nowMs, int workers)
     {
         var jobs = new Delivery?[workers];
-        if (!stream.Exists)
+        if (workers == 0 || !stream.Exists)
             return jobs;
         var group = GetOrAddGroup(stream);
         var taken = 0;
@@ -226,6 +269,11 @@ internal sealed class WorkQueue
     {
         var reader = await CollectionReader.OpenAsync(_store, _key.Bytes, token).ConfigureAwait(false);
         return await reader.ReadStreamAsync(count: 1, (stream, _) => read(stream)).ConfigureAwait(false);
+    }
+
+    private readonly record struct Exchange(StreamId? Acknowledged, bool WantsJob)
+    {
+        public static Exchange TakeOnly => new(Acknowledged: null, WantsJob: true);
     }
 
     private readonly record struct Backlog(bool HasNew, bool HasPending, bool HasReleased);

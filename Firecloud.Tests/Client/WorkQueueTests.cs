@@ -111,6 +111,25 @@ public sealed class WorkQueueTests(TestClusterFixture fixture)
         Assert.Equal(2, (await Queue.TryReceiveAsync())?.DeliveryCount);
     }
 
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task Worker_that_stops_or_lingers_after_an_acknowledgment_leaves_the_next_job_untouched(bool stops)
+    {
+        using var timeout = new CancellationTokenSource(Polling.Timeout);
+        for (var i = 1; i <= 3; i++)
+            await Queue.EnqueueAsync(i);
+        await using var worker = Queue.ConsumeAsync(timeout.Token).GetAsyncEnumerator();
+        for (var i = 1; i <= 2; i++)
+        {
+            Assert.True(await worker.MoveNextAsync());
+            Assert.Equal(i, worker.Current.Value);
+            Assert.True(await worker.Current.AcknowledgeAsync());
+        }
+        if (stops)
+            await worker.DisposeAsync();
+        var job = await OtherQueue.ConsumeAsync(timeout.Token).FirstAsync();
+        Assert.Equal((3, 1), (job.Value, job.DeliveryCount));
+    }
+
     [Fact]
     public async Task Concurrent_acknowledgments_of_one_job_succeed_once()
     {
