@@ -37,7 +37,7 @@ public sealed class TreeRewriteTests
     }
 
     [Fact]
-    public void Copy_starts_again_if_a_page_of_its_source_has_been_collected()
+    public void Copy_restarts_if_a_page_of_its_source_has_been_collected()
     {
         var (gets, hasLockedSource) = (0, false);
         _store.Intercept = (key, operation) =>

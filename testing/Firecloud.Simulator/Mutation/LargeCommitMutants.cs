@@ -31,7 +31,7 @@ internal static class LargeCommitMutants
             "CopySkipsCollectedPage",
             "A copy commits although a page of its source has been collected.",
             new Patch("[|attempt.OnRewriteFailed(e);|]", ""),
-            "Copy_starts_again_if_a_page_of_its_source_has_been_collected"
+            "Copy_restarts_if_a_page_of_its_source_has_been_collected"
         ),
         Create(
             "LookupFindsStaleName",
