@@ -2,7 +2,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Ranges;
 
-/// <summary>Translates between the names of a prefix view and the stored keys. The prefix itself has no name in the view.</summary>
+/// <summary>Translates between the names of a prefix view and the stored keys. The prefix itself has no name.</summary>
 internal sealed class KeyPrefix(string text)
 {
     private readonly byte[] _bytes = StoreKey.FromString(text).Bytes;

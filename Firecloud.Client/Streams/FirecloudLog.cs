@@ -39,8 +39,8 @@ public sealed class FirecloudLog<T>
         (await CreateAppend(value).RunAsync(_log.Store, cancellationToken).ConfigureAwait(false)).Format(_log.Key);
 
     /// <summary>
-    /// Reads the entries after a position, and then waits for new ones until it is cancelled. The reader outlasts an outage of the
-    /// cluster.
+    /// Reads the entries after a position, and then waits for new ones until it is cancelled. The reader outlasts an outage of
+    /// the cluster.
     /// </summary>
     /// <param name="after">The position of the last entry that has been processed, or null to start at the oldest entry.</param>
     /// <param name="cancellationToken">A token that stops the reader.</param>

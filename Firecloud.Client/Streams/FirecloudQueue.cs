@@ -27,7 +27,7 @@ public sealed class FirecloudQueue<T>
     /// <summary>Returns a view of this queue whose values are JSON of one type.</summary>
     public FirecloudQueue<TValue> As<TValue>(JsonTypeInfo<TValue> type) => new(_queue, StreamCodec.ForJson(type));
 
-    /// <summary>Returns a view of this queue whose values are JSON of one type. The default options are the web defaults.</summary>
+    /// <summary>Returns a view of this queue whose values are JSON of one type. The default is the web options.</summary>
     [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
     public FirecloudQueue<TValue> As<TValue>(JsonSerializerOptions? options = null) => As(GetTypeInfo<TValue>(options));
 

@@ -1,8 +1,8 @@
 namespace Firecloud.Client.Streams;
 
 /// <summary>
-/// Holds the job that a worker's acknowledgment has taken in the same commit, until the worker asks for it. A worker that does not
-/// ask in time gives the job back, and takes none in advance afterwards. This class is thread-safe.
+/// Holds the job that a worker's acknowledgment has taken in the same commit, until the worker asks for it. A worker that does
+/// not ask in time gives the job back, and takes none in advance afterwards. This class is thread-safe.
 /// </summary>
 /// <param name="giveBackAsync">Undoes a delivery. It must not throw.</param>
 internal sealed class NextJob(Func<Delivery, Task> giveBackAsync)

@@ -10,7 +10,7 @@ namespace Firecloud.Client.Streams;
 /// <summary>Converts the values of a log or a queue to and from bytes.</summary>
 internal sealed record StreamCodec<T>(Func<T, byte[]> Encode, Func<byte[], T> Decode)
 {
-    /// <summary>Returns a function that decodes the bytes in its first call, so that an invalid value does not end a reader.</summary>
+    /// <summary>Returns a function that decodes the bytes in its first call, so that an invalid value ends no reader.</summary>
     public Func<T> DecodeLater(byte[] bytes)
     {
         Tuple<T>? decoded = null;

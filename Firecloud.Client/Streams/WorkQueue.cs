@@ -204,7 +204,8 @@ internal sealed class WorkQueue
             .ConfigureAwait(false);
         if (workers > 0)
             _tookOnlyOverdue = jobs is [{ Count: > 1 }];
-        var (nextId, nextJob) = (0, 0);
+        var nextId = 0;
+        var nextJob = 0;
         return Array.ConvertAll(exchanges, exchange =>
             (exchange.Acknowledged is not null && acknowledged[nextId++], exchange.WantsJob ? jobs[nextJob++] : null)
         );

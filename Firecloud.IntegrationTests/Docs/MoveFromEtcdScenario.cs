@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text.Json;
 using Firecloud.Client;
 using Firecloud.Host.Backup;
@@ -49,10 +48,7 @@ internal sealed class MoveFromEtcdScenario(string program, ProcessCluster cluste
 
         var killed = await GetLeaderAsync();
         await _instances[killed].KillAsync();
-        var sinceKill = Stopwatch.StartNew();
         await UntilGoneAsync(killed);
-        // The lease of three seconds was last renewed before the kill.
-        Assert.InRange(sinceKill.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(3 + Polling.TimeFactor));
         await UntilMoreMailAsync();
 
         var paused = await GetLeaderAsync();

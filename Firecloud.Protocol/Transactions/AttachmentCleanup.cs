@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>The state machines that remove the keys of a lock that has ended, and prune the buckets of one that is held.</summary>
+/// <summary>The state machines that remove the keys of a lock that has ended, and prune the buckets of a held one.</summary>
 /// <param name="context">The state that the transactions share.</param>
 /// <param name="lockName">The name of the lock.</param>
 /// <param name="timeoutMs">The timeout of each read and each transaction, in milliseconds.</param>

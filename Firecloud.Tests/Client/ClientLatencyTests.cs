@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using Firecloud.Client;
+using Firecloud.Client.Locks;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 
@@ -45,6 +46,22 @@ public sealed class ClientLatencyTests
 
         Assert.True(clock.ElapsedMilliseconds >= 700, "The operations failed before their timeout.");
         LatencyAssert.Below(clock.Elapsed, limitMs: 3000, "The operations");
+    }
+
+    [Fact]
+    public async Task Keys_of_a_crashed_holder_outlive_its_lease_by_less_than_a_second()
+    {
+        await using var cluster = await InProcessCluster.StartAsync();
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(2));
+        var lease = await client.GrantLeaseAsync(TimeSpan.FromSeconds(3));
+        var rows = Enumerable.Range(0, 20).Select(i => new KeyValuePair<StoreKey, StoreValue>($"service/{i}", "address"));
+        await client.PutManyAsync(rows, Expiry.With(lease));
+
+        ((FirecloudLock)lease).Abandon();
+        var clock = Stopwatch.StartNew();
+        await Polling.UntilAsync(async () => await client.CountAsync(KeyRange.All) == 0);
+
+        LatencyAssert.Below(clock.Elapsed, limitMs: 3000 + 1000, "The removal");
     }
 
     [Fact]
