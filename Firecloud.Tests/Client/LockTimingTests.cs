@@ -87,6 +87,16 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task TryLock_gives_the_lock_up_if_the_keys_of_the_previous_holder_may_remain()
+    {
+        _node.AttachmentHead = NoQuorum;
+        var locking = _node.Client.TryLockAsync("k", NoWait);
+        await _node.RespondAsync(Applied());
+        await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => locking.WaitAsync(ScriptedNode.Timeout));
+        Assert.True((await _node.NextAsync()).Operation.DeletesKey);
+    }
+
+    [Fact]
     public async Task TryLock_retries_its_release_after_an_acquire_with_an_unknown_outcome()
     {
         var locking = _node.Client.TryLockAsync("k", NoWait with { Lease = TimeSpan.FromHours(1) });

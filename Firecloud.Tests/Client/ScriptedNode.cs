@@ -44,6 +44,9 @@ internal sealed class ScriptedNode : IStore, IAsyncDisposable
     /// <summary>Gets or sets the handler of the client's cancellation requests, which are ignored by default.</summary>
     public Action<PendingRequest>? OnCancel { get; set; }
 
+    /// <summary>Gets or sets the response to a new holder's search for earlier attached keys, by default none.</summary>
+    public OperationResult AttachmentHead { get; set; } = new(ResultKind.Done) { ValueKnown = true };
+
     public ConcurrentQueue<CompletedRequest> Reported { get; } = [];
 
     public int QueuedRequestCount => _requests.Reader.Count;
@@ -85,7 +88,13 @@ internal sealed class ScriptedNode : IStore, IAsyncDisposable
         return request.Operation;
     }
 
-    public void Submit(PendingRequest request) => _requests.Writer.TryWrite(request);
+    public void Submit(PendingRequest request)
+    {
+        if (AttachmentKeys.IsHead(request.Key.Span))
+            request.Complete(AttachmentHead);
+        else
+            _requests.Writer.TryWrite(request);
+    }
 
     public void Submit(IReadOnlyList<PendingRequest> requests)
     {
