@@ -25,4 +25,10 @@ internal interface IRemoteClient
 /// <summary>The end of a client's connection.</summary>
 /// <param name="Us">The last time at which the client was waiting, on the clock of <see cref="IRemoteClient.ArrivedUs"/>.</param>
 /// <param name="HasGivenUp">False if the client has closed its connection without waiting for a response.</param>
-internal readonly record struct ClientDeparture(long Us, bool HasGivenUp);
+internal readonly record struct ClientDeparture(long Us, bool HasGivenUp)
+{
+    /// <summary>Gets a value indicating whether the time of the close is unknown, as it is after a reset.</summary>
+    public bool IsEstimate { get; init; }
+
+    public bool HasCertainlyGivenUp => HasGivenUp && !IsEstimate;
+}

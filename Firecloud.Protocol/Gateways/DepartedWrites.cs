@@ -32,7 +32,7 @@ internal static class DepartedWrites
     /// tell whether that client has since found the write absent.
     /// </summary>
     public static bool WasGivenUp(PendingRequest pending, long arrivedBeforeMs, long nowMs) =>
-        pending.Flow.Client?.ArrivedUs / 1000 < arrivedBeforeMs && GetDeparture(pending, nowMs) is { HasGivenUp: true };
+        pending.Flow.Client?.ArrivedUs / 1000 < arrivedBeforeMs && GetDeparture(pending, nowMs) is { HasCertainlyGivenUp: true };
 
     /// <summary>Returns the arrival of a request that writes or settles a key, or null if it does neither.</summary>
     public static WriteArrival? CreateArrival(PendingRequest pending, long nowMs)

@@ -36,6 +36,7 @@ internal sealed class ClientPresence : IRemoteClient
     private long _observedMs = long.MinValue;
     private long? _closedMs;
     private long? _acknowledgedBytes;
+    private bool _isCloseTimeKnown;
     private bool _isHalfClosed;
     private bool _hasWaitedForEarlierInput;
 
@@ -113,7 +114,7 @@ internal sealed class ClientPresence : IRemoteClient
             if (_closedMs is not { } closedMs || _presentUs == 0)
                 return null;
             var hasWaited = _hasWaitedForEarlierInput || closedMs - (_presentUs / 1000) >= MinWaitMs;
-            return new ClientDeparture(_presentUs, HasGivenUp: hasWaited && !_isHalfClosed);
+            return new ClientDeparture(_presentUs, HasGivenUp: hasWaited && !_isHalfClosed) { IsEstimate = !_isCloseTimeKnown };
         }
     }
 
@@ -145,7 +146,12 @@ internal sealed class ClientPresence : IRemoteClient
     private void OnClosed()
     {
         lock (_lock)
-            _closedMs ??= GetTimeMs(TcpProgress.GetCloseAgeMs);
+        {
+            if (HasClosed)
+                return;
+            _isCloseTimeKnown = TcpProgress.HasCloseAge(_socket);
+            _closedMs = GetTimeMs(TcpProgress.GetCloseAgeMs);
+        }
     }
 
     private void Observe(long nowMs)

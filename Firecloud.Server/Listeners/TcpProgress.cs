@@ -44,8 +44,10 @@ internal static class TcpProgress
     /// <summary>
     /// Returns the minimum time since the peer closed its sending side, in milliseconds, or 0 if the time is unavailable.
     /// </summary>
-    public static long GetCloseAgeMs(Socket? socket) =>
-        ReadInfo<byte>(socket, StateOffset) == CloseWaitState ? ReadInfo<uint>(socket, LastAckReceivedOffset) : 0;
+    public static long GetCloseAgeMs(Socket? socket) => HasCloseAge(socket) ? ReadInfo<uint>(socket, LastAckReceivedOffset) : 0;
+
+    /// <summary>Returns true if the time of the peer's close is available. Linux does not keep the time of a reset.</summary>
+    public static bool HasCloseAge(Socket? socket) => ReadInfo<byte>(socket, StateOffset) == CloseWaitState;
 
     /// <summary>Makes Linux hold back partial segments, or send them. This method has no effect on other systems.</summary>
     public static void SetCork(Socket? socket, bool isCorked)

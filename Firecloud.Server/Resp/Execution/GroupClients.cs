@@ -44,8 +44,11 @@ internal sealed class GroupClients : IRemoteClient
         {
             if (client.GetDeparture(nowMs) is not { } next)
                 continue;
-            var (us, hasGivenUp) = strictest ?? next;
-            strictest = new ClientDeparture(Math.Min(us, next.Us), hasGivenUp || next.HasGivenUp);
+            var earlier = strictest ?? next;
+            strictest = new ClientDeparture(Math.Min(earlier.Us, next.Us), earlier.HasGivenUp || next.HasGivenUp)
+            {
+                IsEstimate = !earlier.HasCertainlyGivenUp && !next.HasCertainlyGivenUp,
+            };
         }
         _lastCheck = (nowMs, strictest);
         return strictest;
