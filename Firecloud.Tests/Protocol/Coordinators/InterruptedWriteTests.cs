@@ -237,7 +237,7 @@ public sealed class InterruptedWriteTests
         owner.DeliverAll(_ => true, [0, 1, 2]);
         Assert.Null(owner.ReplyTo(1));
 
-        owner.Proposer.OnTick(OwnerHarness.Limits.RetransmitAfterMs);
+        owner.Proposer.OnTick(4 * OwnerHarness.Limits.RetransmitAfterMs);
         owner.Flush();
         owner.DeliverAll(_ => true, [0, 1]);
 
