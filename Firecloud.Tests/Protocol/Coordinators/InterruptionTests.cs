@@ -48,11 +48,10 @@ public class InterruptionTests
     }
 
     [Theory]
-    [InlineData(LongMs, true, true, true)]
     [InlineData(LongMs, true, false, false)]
     [InlineData(LongMs, false, true, false)]
     [InlineData(ShortMs, true, true, false)]
-    public void Long_pause_stops_a_write_that_its_client_has_given_up(int pauseMs, bool hasClosed, bool hasWaited, bool isRefused)
+    public void Pause_stops_a_write_only_if_it_was_long_and_given_up(int pauseMs, bool hasClosed, bool hasWaited, bool isRefused)
     {
         var client = new Client(this) { HasClosed = hasClosed, HasWaited = hasWaited };
         Pause(pauseMs);
@@ -62,6 +61,10 @@ public class InterruptionTests
         Assert.Equal(isRefused ? 0 : 1, TakeRequests().Count);
         Assert.Equal(isRefused, call.Task.IsCompleted && GatewayHarness.GetResult(call).Kind == ResultKind.Refused);
     }
+
+    [Fact]
+    public void Long_pause_stops_a_write_that_its_client_has_given_up() =>
+        Pause_stops_a_write_only_if_it_was_long_and_given_up(LongMs, hasClosed: true, hasWaited: true, isRefused: true);
 
     [Fact]
     public void Pause_does_not_stop_a_write_that_arrives_after_it()
