@@ -10,9 +10,6 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// </summary>
 internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, ShardKeys keys, LeaseStarts leaseStarts)
 {
-    // A node that returns from a long pause can need more than a second to reach every member again.
-    private const int OwnWriteWaitFactor = 4;
-
     public void Start(KeyState state, Request? initiator = null) =>
         state.PendingPrepare = context.Calls.StartPrepare(owner, state.Key, initiator);
 
@@ -50,15 +47,14 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
     {
         var votes = context.Configuration.Votes;
         var rules = context.Rules;
+        var maxWaitMs = context.Limits.RetransmitAfterMs;
+        if (context.NowMs - call.StartedMs >= maxWaitMs)
+            return false;
         var version = call.SelectRecord(votes, rules).Version;
         var isOfEarlierOwner = !version.IsNone && version.Ballot < owner.Ballot;
         if (!isOfEarlierOwner)
             return false;
         var lacking = call.GetCountedMembersBelow(version, votes, rules);
-        var isOwnWrite = version.Ballot.Node == context.Self && !lacking.Contains(context.Self);
-        var maxWaitMs = context.Limits.RetransmitAfterMs * (isOwnWrite ? OwnWriteWaitFactor : 1);
-        if (context.NowMs - call.StartedMs >= maxWaitMs)
-            return false;
         // A returning node finds the other members one by one. It waits for them only if the record may be its own interrupted
         // write, because a node that has merely fallen behind would delay the failover.
         var hasJustReturned = call.StartedMs < context.QuorumRegainedMs + maxWaitMs;

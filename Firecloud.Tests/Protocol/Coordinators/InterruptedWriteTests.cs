@@ -188,22 +188,6 @@ public sealed class InterruptedWriteTests
     }
 
     [Fact]
-    public void Prepare_waits_more_than_a_second_for_a_slow_member_if_the_record_is_the_interrupted_write_of_its_own_node()
-    {
-        _replicas.StoreAccepted(Interrupted, 0);
-        var owner = new OwnerHarness(_replicas);
-        owner.BecomeOwner(above: Make.Ballot(2), quorum: [0, 2, 3]);
-        owner.Submit(1, Operation.Get);
-        owner.DeliverAll(_ => true, [0, 2, 3]);
-        owner.Proposer.OnTick(1500);
-        owner.Flush();
-
-        owner.DeliverAll();
-
-        Assert.Equal((ReplyStatus.Done, null), (owner.ReplyTo(1)?.Status, owner.ReplyTo(1)?.Value));
-    }
-
-    [Fact]
     public void Prepare_does_not_wait_for_a_failed_member_if_a_returning_owner_has_only_fallen_behind()
     {
         _replicas.StoreAccepted(Chosen, 0, 2, 3);
@@ -237,7 +221,7 @@ public sealed class InterruptedWriteTests
         owner.DeliverAll(_ => true, [0, 1, 2]);
         Assert.Null(owner.ReplyTo(1));
 
-        owner.Proposer.OnTick(4 * OwnerHarness.Limits.RetransmitAfterMs);
+        owner.Proposer.OnTick(OwnerHarness.Limits.RetransmitAfterMs);
         owner.Flush();
         owner.DeliverAll(_ => true, [0, 1]);
 
