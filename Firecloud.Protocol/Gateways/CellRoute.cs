@@ -44,6 +44,9 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
     /// <summary>Gets or sets the members whose replies are delayed by a full link.</summary>
     public MemberSet Congested { get; set; }
 
+    /// <summary>Gets or sets the member whose ballot the gateway has seen last, or null if it has seen none.</summary>
+    public int? LastOwner { get; set; }
+
     /// <summary>Gets or sets the time at which the reachable members last stopped forming a quorum, in milliseconds.</summary>
     public long? QuorumLostMs { get; set; }
 

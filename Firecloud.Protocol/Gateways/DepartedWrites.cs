@@ -28,11 +28,13 @@ internal static class DepartedWrites
         GetDeparture(pending, nowMs) is { } departure && IsOverdue(departure, nowMs);
 
     /// <summary>
-    /// Returns true if a client has given up a write that arrived before the given time. Reads leave no trace, so no owner can
-    /// tell whether that client has since found the write absent.
+    /// Returns true if an overdue write was given up by a client that was waiting at the given time. Reads leave no trace, so no
+    /// owner can tell whether that client has since found the write absent.
     /// </summary>
-    public static bool WasGivenUp(PendingRequest pending, long arrivedBeforeMs, long nowMs) =>
-        pending.Flow.Client?.ArrivedUs / 1000 < arrivedBeforeMs && GetDeparture(pending, nowMs) is { HasCertainlyGivenUp: true };
+    public static bool WasGivenUp(PendingRequest pending, long bypassedUntilMs, long nowMs) =>
+        GetDeparture(pending, nowMs) is { HasCertainlyGivenUp: true } departure
+        && departure.Us / 1000 < bypassedUntilMs
+        && IsOverdue(departure, nowMs);
 
     /// <summary>Returns the arrival of a request that writes or settles a key, or null if it does neither.</summary>
     public static WriteArrival? CreateArrival(PendingRequest pending, long nowMs)

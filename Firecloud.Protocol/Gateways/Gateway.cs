@@ -94,7 +94,8 @@ internal sealed class Gateway
     public bool SendsArrivals { get; set; } = true;
 
     /// <summary>
-    /// Gets or sets the end of the latest process pause during which the other members could serve clients, in milliseconds.
+    /// Gets or sets the latest time at which reads may have passed the pending writes, in milliseconds. That is the end of a
+    /// process pause, or a change of the owner or of the responding members.
     /// </summary>
     public long BypassedUntilMs { get; set; } = long.MinValue;
 
@@ -197,6 +198,8 @@ internal sealed class Gateway
     public void OnReply(CellRoute route, int from, Reply reply)
     {
         route.OnReply(from, reply, _nowMs);
+        if (reply.Status is ReplyStatus.Done or ReplyStatus.BallotMismatch)
+            OnOwnerSeen(route, reply.Ballot);
         if (!_pending.TryGetValue(reply.Id, out var pending))
             return;
         if (reply.Status == ReplyStatus.Done)
@@ -275,7 +278,11 @@ internal sealed class Gateway
         }
     }
 
-    public void OnAnnouncement(int from, Announcement announcement) => _home.Shards.OnAnnouncement(from, announcement);
+    public void OnAnnouncement(int from, Announcement announcement)
+    {
+        _home.Shards.OnAnnouncement(from, announcement);
+        OnOwnerSeen(_home, announcement.Ballot);
+    }
 
     /// <summary>
     /// Updates the view of the members. Requests that were sent to a member that has stopped responding are immediately retried
@@ -292,7 +299,10 @@ internal sealed class Gateway
     /// <summary>Updates the view of the members of the given route's cell.</summary>
     public void SetReachable(CellRoute route, MemberSet members, MemberSet suspected, MemberSet responding = default)
     {
+        var previous = route.Responsive;
         route.SetReachable(members, suspected, _nowMs);
+        if (route.Responsive != previous)
+            BypassedUntilMs = _nowMs;
         foreach (var pending in DepartedWrites.Order(_pending.Values))
         {
             var isInFlightOnRoute = pending.Route == route && pending.Target >= 0;
@@ -372,6 +382,15 @@ internal sealed class Gateway
         return _nowMs - pending.RetryAtMs < transferMs
             || pending.Route.Congested.Contains(pending.Target)
             || pending.Route.HasCompletedEarlierWrite(pending, sinceMs: _nowMs - _limits.AttemptTimeoutMs);
+    }
+
+    private void OnOwnerSeen(CellRoute route, Ballot ballot)
+    {
+        if (ballot.IsNone || route.LastOwner == ballot.Node)
+            return;
+        if (route.LastOwner is not null)
+            BypassedUntilMs = _nowMs;
+        route.LastOwner = ballot.Node;
     }
 
     private bool MustStop(PendingRequest pending)

@@ -114,9 +114,17 @@ internal sealed class ClientPresence : IRemoteClient
             if (_closedMs is not { } closedMs || _presentUs == 0)
                 return null;
             var hasWaited = _hasWaitedForEarlierInput || closedMs - (_presentUs / 1000) >= MinWaitMs;
-            return new ClientDeparture(_presentUs, HasGivenUp: hasWaited && !_isHalfClosed) { IsEstimate = !_isCloseTimeKnown };
+            return new ClientDeparture(_presentUs, HasGivenUp: hasWaited && !_isHalfClosed)
+            {
+                IsEstimate =
+                    !_isCloseTimeKnown && !_hasWaitedForEarlierInput && MayHidePromptClose(_interruptions.GetPause(nowMs)),
+            };
         }
     }
+
+    // A running node notices a reset at once, so its time is in doubt only if the node was paused right after the input.
+    private bool MayHidePromptClose(Interruption? pause) =>
+        pause?.StartMs - MinWaitMs < _presentUs / 1000 && _presentUs / 1000 <= pause!.EndMs;
 
     // Returns true if this is the first input, or the first since an interruption that may have kept it in the socket.
     private bool HasLateInput(Interruption? pause, Interruption? outage) =>

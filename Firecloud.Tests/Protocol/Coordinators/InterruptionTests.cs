@@ -66,6 +66,46 @@ public class InterruptionTests
     public void Long_pause_stops_a_write_that_its_client_has_given_up() =>
         Pause_stops_a_write_only_if_it_was_long_and_given_up(LongMs, hasClosed: true, hasWaited: true, isRefused: true);
 
+    [Theory]
+    [InlineData(LongMs, false)]
+    [InlineData(ShortMs, true)]
+    public void Change_of_the_owner_stops_no_write_that_is_recent_or_whose_client_never_waited(int delayMs, bool hasWaited)
+    {
+        var client = new Client(this) { HasClosed = true, HasWaited = hasWaited };
+        Run(delayMs);
+        _node.Gateway.OnAnnouncement(1, new Announcement(0, new Ballot(1, 2, 1, 101), default));
+        Submit(client);
+        Assert.Single(TakeRequests());
+    }
+
+    [Fact]
+    public void Change_of_the_owner_stops_an_overdue_write_that_its_client_has_given_up()
+    {
+        var client = new Client(this) { HasClosed = true };
+        Run(LongMs);
+        _node.Gateway.OnAnnouncement(1, new Announcement(0, new Ballot(1, 2, 1, 101), default));
+        Assert.Equal(ResultKind.Refused, GatewayHarness.GetResult(Submit(client)).Kind);
+    }
+
+    [Fact]
+    public void Failure_of_the_owner_stops_an_overdue_write_that_its_client_has_given_up()
+    {
+        var client = new Client(this) { HasClosed = true };
+        Run(LongMs);
+        SetUsable([1, 2, 3]);
+        Assert.Equal(ResultKind.Refused, GatewayHarness.GetResult(Submit(client)).Kind);
+    }
+
+    [Fact]
+    public void New_ballot_of_the_same_owner_stops_no_write()
+    {
+        var client = new Client(this) { HasClosed = true };
+        Run(LongMs);
+        _node.Gateway.OnAnnouncement(0, new Announcement(0, new Ballot(1, 2, 0, 100), default));
+        Submit(client);
+        Assert.Single(TakeRequests());
+    }
+
     [Fact]
     public void Pause_does_not_stop_a_write_that_arrives_after_it()
     {

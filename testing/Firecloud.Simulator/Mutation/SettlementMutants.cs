@@ -66,6 +66,15 @@ internal static class SettlementMutants
         {
             UnitTest = "Long_pause_stops_a_write_that_its_client_has_given_up",
         },
+        PatchedMutants.Create(
+            "GivenUpWriteOutlivesOwner",
+            "A new owner executes a write that its client has given up, although reads have passed it meanwhile.",
+            LateWriteSwarms.DepartedClients,
+            new Patch("if ([|route.LastOwner is not null|])", "false")
+        ) with
+        {
+            UnitTest = "Change_of_the_owner_stops_an_overdue_write_that_its_client_has_given_up",
+        },
     ];
 
     private static Mutant Create<T>(Swarm swarm)
