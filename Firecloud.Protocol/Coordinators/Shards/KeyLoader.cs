@@ -10,6 +10,8 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// </summary>
 internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, ShardKeys keys, LeaseStarts leaseStarts)
 {
+    private const int SlowPrepareMs = 100;
+
     public void Start(KeyState state, Request? initiator = null) =>
         state.PendingPrepare = context.Calls.StartPrepare(owner, state.Key, initiator);
 
@@ -105,7 +107,21 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
                     isDecided
                 );
         }
+        if (owner.ExpectsRetries && context.NowMs - call.StartedMs >= SlowPrepareMs)
+            ReturnWrites(state);
         owner.OnLoaded(state, call.Initiator);
+    }
+
+    // A new owner can need long to load a key. Meanwhile, a client may have given up its write and found it absent elsewhere.
+    private void ReturnWrites(KeyState state)
+    {
+        foreach (var waiting in state.TakeWaiting())
+        {
+            if (context.Rules.Settlement.MayExecuteAfterTakeover(waiting.Request.Operation))
+                state.Waiting.Add(waiting);
+            else
+                context.Outbox.Reply(waiting.Origin, owner.Replies.NotExecuted(waiting.Request, ReplyStatus.BallotMismatch));
+        }
     }
 
     /// <summary>Returns the state of the key that the given Prepare call is loading, or null if the call is obsolete.</summary>

@@ -262,6 +262,24 @@ public sealed class InterruptedWriteTests
         Assert.Null(GetAtNextOwner());
     }
 
+    [Theory]
+    [InlineData(0, 99, false)]
+    [InlineData(0, 100, true)]
+    [InlineData(2000, 100, false)]
+    public void New_owner_returns_a_write_that_has_waited_long_for_its_key(int ownerAgeMs, int waitMs, bool isReturned)
+    {
+        var owner = TakeOver(self: 0, OwnerHarness.ProductionLimits);
+        owner.Proposer.OnTick(ownerAgeMs);
+        owner.Submit(1, Operation.Increment(1));
+        owner.Submit(2, Operation.Get);
+        owner.Proposer.Context.Node.NowMs += waitMs;
+
+        owner.DeliverAll();
+
+        Assert.Equal(isReturned ? ReplyStatus.BallotMismatch : ReplyStatus.Done, owner.ReplyTo(1)?.Status);
+        Assert.Equal(isReturned ? null : "1", Make.Text(owner.ReplyTo(2)!.Value));
+    }
+
     private OwnerHarness TakeOver(int self, ProposerLimits? limits = null) =>
         new OwnerHarness(_replicas, self, limits).BecomeOwner(
             above: Make.Ballot(_replicas.Stores.Max(s => s.GetPromised(0).Round) + 1)
