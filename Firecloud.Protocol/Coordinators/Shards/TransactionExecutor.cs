@@ -10,6 +10,9 @@ namespace Firecloud.Protocol.Coordinators.Shards;
 /// <summary>Executes the Lock, Check and Finish operations of one shard, and makes other requests wait for locks.</summary>
 internal sealed class TransactionExecutor(ProposerContext context, ShardOwner owner)
 {
+    // The time beyond its timeout after which a lock is resolved even if no request has waited for it.
+    private const int AbandonedAfterMs = 500;
+
     private static readonly Decision Unchanged = Decision.NoChange(Outcome.Applied);
 
     /// <summary>Adds a lock to a key that has none.</summary>
@@ -150,6 +153,9 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             context.LockWaits.ReportIfOverdue(state, held, pending.PrincipalTag, context.NowMs);
             return true;
         }
+        // A transaction waits for one key at a time, so it would pay the timeout again for each lock of a client that has died.
+        if (state.LockQueue is null && context.NowMs - state.LockedSinceMs >= held.TimeoutMs + AbandonedAfterMs)
+            context.LockWaits.ReportIfOverdue(state, held, pending.PrincipalTag, context.NowMs);
         return TryRejectAsConflict(pending, held) || Enqueue(state, pending);
     }
 

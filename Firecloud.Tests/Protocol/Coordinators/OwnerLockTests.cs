@@ -87,6 +87,17 @@ public sealed class OwnerLockTests
     }
 
     [Theory]
+    [InlineData(749, 0), InlineData(750, 1)]
+    public void Owner_reports_an_abandoned_lock_to_which_a_younger_transaction_yields(int ageMs, int reported)
+    {
+        _owner.Run(1, Lock(Holder, isSpeculative: true));
+        _owner.Proposer.OnTick(ageMs);
+
+        Assert.Equal(Outcome.Conflict, _owner.Run(2, Lock(Holder + 1, isSpeculative: true)).Outcome);
+        Assert.Equal(reported, _owner.Proposer.Context.LockWaits.Overdue.Count);
+    }
+
+    [Theory]
     [InlineData(false, true, 50, 250), InlineData(true, true, 50, 250)] // A fast transaction keeps its timeout.
     [InlineData(false, true, 100, 400), InlineData(true, true, 100, 400)]
     [InlineData(false, true, 3000, 6000), InlineData(true, true, 3000, 6000)]
