@@ -56,6 +56,19 @@ public sealed class LockNamespaceTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Redis_lock_command_returns_after_the_keys_of_the_previous_holder_are_gone()
+    {
+        await using var redis = await _cluster.ConnectAsync();
+        await using var previous = await LockAsync(Name);
+        await _client.PutAsync("address", "previous", Expiry.With(previous));
+        await _client.DeleteAsync(StoreKey.ForLock(Name));
+
+        Assert.Matches("^\"\\w{58}\"$", await redis.ExecuteAsync("FIRECLOUD.LOCK", Name, "me", "60000"));
+
+        Assert.Equal("nil", await redis.ExecuteAsync("GET", "address"));
+    }
+
+    [Fact]
     public async Task Redis_lock_command_blocks_other_holders_for_the_requested_duration()
     {
         await using var redis = await _cluster.ConnectAsync();

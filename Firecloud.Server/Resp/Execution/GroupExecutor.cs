@@ -67,6 +67,18 @@ internal sealed class GroupExecutor(ServerContext server)
             return queue.IsHeldBack(key);
     }
 
+    /// <summary>Removes the keys that are attached to a lock, unless their holder still has it.</summary>
+    /// <returns>The result of the step that has failed, or null.</returns>
+    public async Task<OperationResult?> RemoveAttachedKeysAsync(byte[] lockName, Flow client)
+    {
+        // The removal must release its transaction locks even if the client disconnects.
+        var flow = new Flow(client.Principal);
+        var cleanup = new AttachmentCleanup(_context, lockName, server.Node.Settings.RequestTimeoutMs, CreatePriority());
+        foreach (var phase in cleanup.RemoveIfEnded())
+            await SendAsync(phase, flow);
+        return cleanup.Failure;
+    }
+
     private async Task EnqueueAfterAsync(Task backpressure, RespPipeline pipeline)
     {
         await backpressure;

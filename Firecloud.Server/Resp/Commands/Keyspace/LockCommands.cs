@@ -25,7 +25,11 @@ internal static class LockCommands
             "name holder milliseconds",
             "Acquires a lock for the given holder and duration. Returns a fencing token, or null if the lock is already held, even by the same holder.",
             call => AcquireOrRenew(call, LockOperations.Acquire(call[2]))
-        ),
+        ) with
+        {
+            Run = AcquireAsync,
+            RunsWhen = call => call.Session.Transaction is null && !call.IsInScript,
+        },
         CreateSpec(
             "FIRECLOUD.RENEW",
             4,
@@ -60,6 +64,21 @@ internal static class LockCommands
             UsesVersions = true,
             Plan = plan,
         };
+
+    private static async Task<ResponseWriter> AcquireAsync(CommandCall call)
+    {
+        call.Plan();
+        call.Client.Batch.Add(call);
+        await call.Client.Batch.RunAsync();
+        if (call.FirstRequest is not { Applied: true })
+            return call.Response;
+        if (await call.Server.Groups.RemoveAttachedKeysAsync(call.ToKey(call[1]).Bytes, call.Account.Flow) is { } failure)
+        {
+            var reason = $"The lock was acquired, but the keys of its previous holder may remain ({failure.Reason}).";
+            call.Fail(new OperationResult(ResultKind.Unknown) { Message = $"{reason} Unlock it, and try again." });
+        }
+        return call.Response;
+    }
 
     private static ResponseWriter AcquireOrRenew(CommandCall call, Operation operation)
     {
