@@ -7,22 +7,12 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Streams;
 
-/// <summary>Implements <see cref="FirecloudQueue{T}"/> on a stream with one consumer group. See docs/internals/coordination.md.</summary>
+/// <summary>Implements <see cref="FirecloudQueue{T}"/>: decides when its workers read and edit the stream.</summary>
 #pragma warning disable CA1001 // The semaphore has no wait handle, and so nothing to dispose.
 internal sealed class WorkQueue
 #pragma warning restore CA1001
 {
     private const int MaxScanIntervalMs = 1000;
-    private const int FirstScanStep = 64;
-    private const int MaxBatchBytes = 4 << 20;
-
-    // The delivery time of a job that its worker has released, which makes it overdue.
-    private const long ReleasedMs = 0;
-
-    private static readonly byte[] GroupName = [.. "workers"u8];
-
-    // All workers share one name, because the stream would keep the consumer of every process that has ever run.
-    private static readonly byte[] ConsumerName = [.. "firecloud"u8];
 
     private readonly StoreOperations _store;
     private readonly Key _key;
@@ -53,7 +43,7 @@ internal sealed class WorkQueue
     // A search for overdue jobs reads all pending entries, which is too expensive for every delivery.
     private bool IsScanDue => _store.Time.MonotonicMs() >= Volatile.Read(ref _nextScanMs);
 
-    public StreamAppend CreateAppend(byte[] value) => new(_key, value, (stream, _) => GetOrAddGroup(stream));
+    public StreamAppend CreateAppend(byte[] value) => new(_key, value, (stream, _) => QueueStream.GetOrAddGroup(stream));
 
     public Task<long> CountAsync(CancellationToken token) => ReadAsync(stream => stream?.Length ?? 0, token);
 
@@ -106,7 +96,7 @@ internal sealed class WorkQueue
     }
 
     public Task<bool> ExtendAsync(Delivery delivery, CancellationToken token) =>
-        EditAsync((stream, nowMs) => TrySetTime(stream, delivery, deliveredAtMs: nowMs, nowMs), token);
+        EditAsync((stream, nowMs) => QueueStream.TrySetTime(stream, delivery, deliveredAtMs: nowMs, nowMs), token);
 
     public async Task<bool> ReleaseAsync(Delivery delivery, TimeSpan delay, CancellationToken token)
     {
@@ -119,42 +109,10 @@ internal sealed class WorkQueue
 
         bool Release(StreamTree stream, long nowMs)
         {
-            var deliveredAtMs = delay == TimeSpan.Zero ? ReleasedMs : nowMs - _visibilityMs + (long)delay.TotalMilliseconds;
-            return TrySetTime(stream, delivery, deliveredAtMs, nowMs);
+            var deliveredAtMs =
+                delay == TimeSpan.Zero ? QueueStream.ReleasedMs : nowMs - _visibilityMs + (long)delay.TotalMilliseconds;
+            return QueueStream.TrySetTime(stream, delivery, deliveredAtMs, nowMs);
         }
-    }
-
-    private static ConsumerGroup GetOrAddGroup(StreamTree stream)
-    {
-        if (stream.FindGroup(GroupName) is { } existing)
-            return existing;
-        var group = new StreamGroup(GroupName, LastId: default, StreamGroup.UnknownCount);
-        stream.AddGroup(group);
-        return new ConsumerGroup(stream, group);
-    }
-
-    private static bool TrySetTime(StreamTree stream, Delivery delivery, long deliveredAtMs, long nowMs, bool isUndone = false)
-    {
-        var group = stream.FindGroup(GroupName);
-        if (group?.FindPending([delivery.Id]) is not [var pending] || pending.DeliveryCount != delivery.Count)
-            return false;
-        group.Assign(
-            ConsumerName,
-            nowMs,
-            [pending with { DeliveredAtMs = deliveredAtMs, DeliveryCount = delivery.Count - (isUndone ? 1 : 0) }]
-        );
-        return true;
-    }
-
-    private static Backlog GetBacklog(StreamTree? stream)
-    {
-        var group = stream?.FindGroup(GroupName);
-        var pending = group?.GetPending(null, default, StreamId.Max, FirstScanStep) ?? [];
-        return new Backlog(
-            HasNew: stream?.CountAfter(group?.State.LastId ?? default) > 0,
-            HasPending: pending.Length > 0,
-            HasReleased: Array.Exists(pending, entry => entry.DeliveredAtMs == ReleasedMs)
-        );
     }
 
     // A waiting worker only reads until there is work, so that it does not compete for the lock of the stream.
@@ -166,7 +124,9 @@ internal sealed class WorkQueue
             while (true)
             {
                 var changed = _changes.Next;
-                var backlog = await _changes.RetryAsync(() => ReadAsync(GetBacklog, token), token).ConfigureAwait(false);
+                var backlog = await _changes
+                    .RetryAsync(() => ReadAsync(QueueStream.GetBacklog, token), token)
+                    .ConfigureAwait(false);
                 if (backlog.HasReleased)
                     Volatile.Write(ref _nextScanMs, long.MinValue);
                 var mayHaveJob = backlog.HasNew || (backlog.HasPending && IsScanDue);
@@ -182,14 +142,6 @@ internal sealed class WorkQueue
         }
     }
 
-    private static bool[] Acknowledge(StreamTree stream, StreamId[] ids)
-    {
-        if (ids is [] || stream.FindGroup(GroupName) is not { } group)
-            return new bool[ids.Length];
-        var results = new StreamRemoval(stream, ReferencePolicy.RequireAcknowledged).AcknowledgeAndRemove(group, ids);
-        return Array.ConvertAll(results, result => result != RemovalResult.NotFound);
-    }
-
     private async Task<Delivery?> TryTakeAsync(CancellationToken token) =>
         (await _exchanges.RunAsync(Exchange.TakeOnly, token).ConfigureAwait(false)).Job;
 
@@ -198,7 +150,7 @@ internal sealed class WorkQueue
         StreamId[] ids = [.. exchanges.Select(exchange => exchange.Acknowledged).OfType<StreamId>()];
         var workers = exchanges.Count(exchange => exchange.WantsJob);
         var (acknowledged, jobs) = await EditAsync(
-                (stream, nowMs) => (Acknowledge(stream, ids), Take(stream, nowMs, workers)),
+                (stream, nowMs) => (QueueStream.Acknowledge(stream, ids), Take(stream, nowMs, workers)),
                 token
             )
             .ConfigureAwait(false);
@@ -215,7 +167,7 @@ internal sealed class WorkQueue
     private async Task GiveBackAsync(Delivery delivery)
     {
         Task edit = EditAsync(
-            (stream, nowMs) => TrySetTime(stream, delivery, ReleasedMs, nowMs, isUndone: true),
+            (stream, nowMs) => QueueStream.TrySetTime(stream, delivery, QueueStream.ReleasedMs, nowMs, isUndone: true),
             CancellationToken.None
         );
         await edit.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -228,35 +180,23 @@ internal sealed class WorkQueue
         var jobs = new Delivery?[workers];
         if (workers == 0 || !stream.Exists)
             return jobs;
-        var group = GetOrAddGroup(stream);
+        var group = QueueStream.GetOrAddGroup(stream);
         var taken = 0;
         // Overdue and new jobs take turns, so that a job that keeps failing does not hold up the others.
         var prefersNew = _tookOnlyOverdue && stream.CountAfter(group.State.LastId) > 0;
         if (!prefersNew && IsScanDue && TakeOverdue(group, nowMs) is { } overdue)
             jobs[taken++] = overdue;
-        foreach (
-            var entry in taken == workers
-                ? []
-                : group.DeliverNew(ConsumerName, workers - taken, needsAck: true, nowMs, MaxBatchBytes)
-        )
-            jobs[taken++] = new Delivery(entry.Id, StreamCodec.GetValue(entry), Count: 1);
+        foreach (var job in taken == workers ? [] : QueueStream.TakeNew(group, workers - taken, nowMs))
+            jobs[taken++] = job;
         return jobs;
     }
 
     private Delivery? TakeOverdue(ConsumerGroup group, long nowMs)
     {
-        var claim = new StreamClaim(ConsumerName, _visibilityMs);
-        foreach (var pending in group.ScanPending(null, default, StreamId.Max, FirstScanStep))
-        {
-            if (pending.GetIdleMs(nowMs) >= _visibilityMs && claim.Claim(group, [pending.Id], nowMs) is [var entry])
-                return new Delivery(
-                    entry.Id,
-                    StreamCodec.GetValue(entry),
-                    StreamPendingEntry.AddDeliveries(pending.DeliveryCount, 1)
-                );
-        }
-        Volatile.Write(ref _nextScanMs, _store.Time.MonotonicMs() + ScanIntervalMs);
-        return null;
+        var job = QueueStream.TakeOverdue(group, _visibilityMs, nowMs);
+        if (job is null)
+            Volatile.Write(ref _nextScanMs, _store.Time.MonotonicMs() + ScanIntervalMs);
+        return job;
     }
 
     private Task<T> EditAsync<T>(Func<StreamTree, long, T> edit, CancellationToken token)
@@ -276,6 +216,4 @@ internal sealed class WorkQueue
     {
         public static Exchange TakeOnly => new(Acknowledged: null, WantsJob: true);
     }
-
-    private readonly record struct Backlog(bool HasNew, bool HasPending, bool HasReleased);
 }
