@@ -8,6 +8,8 @@ namespace Firecloud.IntegrationTests.Processes;
 [Collection("Exclusive")]
 public sealed class MemoryPlanLoadTests(ITestOutputHelper output)
 {
+    private const int MaxExtraSeconds = 60;
+
     [Fact, Trait("Category", "Extended")]
     public Task Nodes_stay_within_their_container_while_every_listener_is_full() => RunAsync(512, isOnDisk: true, seconds: 20);
 
@@ -36,7 +38,7 @@ public sealed class MemoryPlanLoadTests(ITestOutputHelper output)
             );
         }
         await cluster.UntilReadyAsync();
-        using var stop = new CancellationTokenSource(TimeSpan.FromSeconds(seconds));
+        using var stop = new CancellationTokenSource(TimeSpan.FromSeconds(seconds + MaxExtraSeconds));
         var load = new MixedMemoryLoad(stop.Token);
 
         // Load the master, which has the most work, and a second node, whose requests fill the link between them.
@@ -44,9 +46,11 @@ public sealed class MemoryPlanLoadTests(ITestOutputHelper output)
             .. respPorts[..2].Select(load.RunRedisAsync),
             .. httpPorts[..2].Select(load.RunHttpAsync),
             load.RunLibraryAsync(cluster.Addresses),
+            StopAfterSuccessAsync(),
         ]);
 
         output.WriteLine(string.Join(", ", load.Successes.OrderBy(kind => kind.Key)));
+        output.WriteLine(string.Join('\n', load.Failures.OrderBy(error => error.Key)));
         Assert.True(cluster.RunningNodes.Count() == cluster.Count, cluster.Logs);
         Assert.False(cluster.Logs.Contains("OutOfMemory", StringComparison.Ordinal), cluster.Logs);
         foreach (var node in cluster.RunningNodes.Select(cluster.Node))
@@ -57,5 +61,17 @@ public sealed class MemoryPlanLoadTests(ITestOutputHelper output)
         );
         Assert.NotEqual(0, load.Successes["SET"]);
         await cluster.Client.WithTimeout(Polling.Timeout).PutAsync("after", "the load");
+
+        // A pipeline waits for its turn at the memory behind all other clients, which can outlast a short run.
+        async Task StopAfterSuccessAsync()
+        {
+            await Task.Delay(TimeSpan.FromSeconds(seconds));
+            await Polling.UntilAsync(
+                () => load.Successes["SET"] > 0 || stop.IsCancellationRequested,
+                "the load ends",
+                2 * MaxExtraSeconds
+            );
+            await stop.CancelAsync();
+        }
     }
 }

@@ -15,12 +15,16 @@ internal sealed class MixedMemoryLoad(CancellationToken stop)
     private const int Keys = 64;
     private const int ClientsPerKind = 12;
     private const int IdleConnections = 500;
+    private const int ErrorLength = 90;
 
     private static readonly string Text = Convert.ToBase64String(CreateRandomBytes(ValueBytes / 4 * 3));
     private static readonly byte[] Value = Encoding.ASCII.GetBytes(Text);
 
     /// <summary>Gets the number of successful requests of each kind.</summary>
     public ConcurrentDictionary<string, int> Successes { get; } = [];
+
+    /// <summary>Gets the number of failed requests by their kind and the start of the error.</summary>
+    public ConcurrentDictionary<string, int> Failures { get; } = [];
 
     public Task RunRedisAsync(int port)
     {
@@ -42,6 +46,7 @@ internal sealed class MixedMemoryLoad(CancellationToken stop)
     public async Task RunHttpAsync(int port)
     {
         using var http = new HttpClient { BaseAddress = new Uri($"http://127.0.0.1:{port}/api/v1/") };
+        http.DefaultRequestHeaders.Add("X-Firecloud", "1");
         await Task.WhenAll(
             RepeatAsync("HTTP put", i => RequestAsync(HttpMethod.Put, $"keys/v/{i % Keys}", new ByteArrayContent(Value))),
             RepeatAsync("HTTP get", i => RequestAsync(HttpMethod.Get, $"keys/v/{i % Keys}", null))
@@ -91,11 +96,11 @@ internal sealed class MixedMemoryLoad(CancellationToken stop)
         {
             await using var stream = await ConnectAsync(port);
             await stream.WriteAsync(commands[i % commands.Length], stop);
-            var first = new byte[1];
-            await stream.ReadExactlyAsync(first, stop);
+            var first = new byte[ErrorLength];
+            var length = await stream.ReadAtLeastAsync(first, 1, cancellationToken: stop);
             await stream.CopyToAsync(Stream.Null, stop);
             if (first[0] == '-')
-                throw new IOException("The command was refused.");
+                throw new IOException(Encoding.ASCII.GetString(first, 0, length));
         });
     }
 
@@ -142,6 +147,8 @@ internal sealed class MixedMemoryLoad(CancellationToken stop)
                                 or OperationCanceledException
                     )
                 {
+                    var error = $"{kind}: {string.Concat(e.Message.Where(c => !char.IsDigit(c)).Take(ErrorLength))}";
+                    Failures.AddOrUpdate(error, 1, (_, count) => count + 1);
                     await Task.Delay(100);
                 }
             }
