@@ -160,6 +160,14 @@ public sealed class PausedNodeTests : IAsyncLifetime
         Assert.Equal("newest", (await moved.ExecuteAsync(["GET", "z"], CancellationToken.None)).Text);
     }
 
+    [Fact]
+    public async Task Listings_and_counts_are_exact_while_the_owner_is_paused_and_resumes()
+    {
+        var options = new FirecloudClientOptions { OperationTimeout = Polling.Timeout };
+        await using var client = await FirecloudClient.ConnectAsync(_cluster.Addresses, options);
+        await MovingIndex.AssertExactDuringAsync(client, () => PauseDuringAsync(node: 0, () => Task.CompletedTask));
+    }
+
     private async Task PauseDuringAsync(int node, Func<Task> run)
     {
         await ServerProcess.PauseAsync([_cluster.Node(node)], pause: true);

@@ -1,6 +1,6 @@
-using System.Globalization;
 using Firecloud.Client;
 using Firecloud.Tests.Docs;
+using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 
@@ -9,9 +9,7 @@ namespace Firecloud.Tests.Client;
 /// <summary>Reads ranges while other clients write into them.</summary>
 public sealed class RangeSnapshotTests
 {
-    private const int Rows = 300;
-
-    private static readonly KeyRange Index = KeyRange.Prefix("index/");
+    private static readonly KeyRange Index = MovingIndex.Range;
 
     public enum Disturbance
     {
@@ -33,7 +31,7 @@ public sealed class RangeSnapshotTests
         await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await ConnectAsync(cluster);
         await client.PutManyAsync(Enumerable.Range(0, Keys).Select(key => KeyValuePair.Create($"index/{key}", "old")));
-        await WhileWritingAsync(
+        await MovingIndex.WhileWritingAsync(
             64,
             () => client.PutAsync($"index/{Random.Shared.Next(Keys)}", "new"),
             async () =>
@@ -63,7 +61,7 @@ public sealed class RangeSnapshotTests
         await using var client = await ConnectAsync(cluster);
         var inserted = 0;
         var deleted = 0L;
-        await WhileWritingAsync(
+        await MovingIndex.WhileWritingAsync(
             2,
             () => client.PutAsync($"index/{Interlocked.Increment(ref inserted)}", "x"),
             async () =>
@@ -84,20 +82,7 @@ public sealed class RangeSnapshotTests
         if (disturbance == Disturbance.SecondCell)
             await cluster.AddCellAsync(1);
         await using var client = await ConnectAsync(cluster);
-        await client.PutManyAsync(Enumerable.Range(0, Rows).Select(row => KeyValuePair.Create($"index/new/{row:d4}", "x")));
-        await WhileWritingAsync(
-            4,
-            () => MoveAsync(client, Random.Shared.Next(Rows)),
-            async () =>
-            {
-                await AssertExactAsync(client);
-                var change = DisturbAsync(cluster, disturbance);
-                do await AssertExactAsync(client);
-                while (!change.IsCompleted);
-                await change;
-                await AssertExactAsync(client);
-            }
-        );
+        await MovingIndex.AssertExactDuringAsync(client, () => DisturbAsync(cluster, disturbance));
         var seats = await Task.WhenAll(Enumerable.Range(0, 12).Select(user => TransactionGuide.TakeSeatAsync(client, $"{user}")));
         Assert.Equal(5, seats.Count(hasSeat => hasSeat));
         Assert.Equal(5, await client.CountAsync("seat/"));
@@ -115,49 +100,6 @@ public sealed class RangeSnapshotTests
         {
             await cluster.PartitionAsync([0], [2, 3]);
             await cluster.PartitionAsync([1], [3]);
-        }
-    }
-
-    private static async Task AssertExactAsync(FirecloudClient client)
-    {
-        for (var round = 0; round < 5; round++)
-        {
-            Assert.Equal(Enumerable.Range(0, Rows), GetRows(await client.SnapshotAsync(Index)));
-            Assert.Equal(Rows, await client.CountAsync(Index));
-            // The tombstones of moved rows count toward the work of a page, but are too few to end it.
-            Assert.Equal(Enumerable.Range(0, Rows), GetRows((await client.GetPageAsync(Index, 5000)).Entries));
-        }
-
-        static IEnumerable<int> GetRows(IEnumerable<KeyValuePair<StoreKey, Entry>> entries) =>
-            entries.Select(entry => int.Parse(entry.Key.Text[^4..], CultureInfo.InvariantCulture)).Order();
-    }
-
-    private static async Task MoveAsync(FirecloudClient client, int row)
-    {
-        try
-        {
-            await client.TransactAsync(async tx =>
-            {
-                var isNew = await tx.GetAsync($"index/new/{row:d4}") is not null;
-                tx.Delete($"index/{(isNew ? "new" : "paid")}/{row:d4}");
-                tx.Put($"index/{(isNew ? "paid" : "new")}/{row:d4}", "x");
-            });
-        }
-        catch (FirecloudOutcomeUnknownException)
-        {
-            // Either outcome keeps the index exact.
-        }
-    }
-
-    private static async Task WhileWritingAsync(int writers, Func<Task> write, Func<Task> read)
-    {
-        var reading = Task.Run(read);
-        await Task.WhenAll(Enumerable.Range(0, writers).Select(_ => Task.Run(WriteAsync)).Append(reading));
-
-        async Task WriteAsync()
-        {
-            while (!reading.IsCompleted)
-                await write();
         }
     }
 
