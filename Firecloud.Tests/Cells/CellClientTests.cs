@@ -60,8 +60,13 @@ public sealed class CellClientTests(ITestOutputHelper output)
 
         foreach (var watch in new[] { remote, local })
         {
-            await watch.UntilAsync(() => !WatchChecker.FindMissedChanges(watch.Observations, values).Any(), "all changes");
-            Assert.Empty(WatchChecker.Check(recorder.ToHistory(), watch.Observations, values));
+            // The end of the move can cause another gap, so the check uses the events that have ended the wait.
+            WatchObservation[] observed = [];
+            await watch.UntilAsync(
+                () => !WatchChecker.FindMissedChanges(observed = watch.Observations, values).Any(),
+                "all changes"
+            );
+            Assert.Empty(WatchChecker.Check(recorder.ToHistory(), observed, values));
         }
         await client.PutAsync(staying, "stayed");
         await client.PutAsync(moving, "moved");
