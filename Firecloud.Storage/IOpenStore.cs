@@ -22,8 +22,8 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// <summary>Sets the table in which the store records the sizes of the large values that it writes or reads.</summary>
     LargeValueSizes LargeValues { set; }
 
-    /// <summary>Sets the callback for each value that is written to one of the <see cref="AttachmentKeys"/>.</summary>
-    Action<Key, byte[]>? OnAttachmentStored { set; }
+    /// <summary>Sets the callback for each record that is written. The record need not be chosen.</summary>
+    Action<Key, Record>? OnStored { set; }
 
     /// <summary>Gets the number of stored B-tree pages of large collections, and how many of them are unreferenced.</summary>
     PageTotals Pages { get; }

@@ -92,6 +92,9 @@ internal sealed class MemoryRecordStore : IOpenStore
     public KeyTotals Totals { get; private set; }
 
     /// <inheritdoc/>
+    public DatabaseTotals Databases { get; } = new();
+
+    /// <inheritdoc/>
     public PageTotals Pages { get; private set; }
 
     /// <inheritdoc/>
@@ -100,7 +103,7 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <inheritdoc/>
     public LargeValueSizes LargeValues { private get; set; } = new();
 
-    public Action<Key, byte[]>? OnAttachmentStored { private get; set; }
+    public Action<Key, Record>? OnStored { private get; set; }
 
     /// <inheritdoc/>
     public bool IsDirty => false;
@@ -234,9 +237,9 @@ internal sealed class MemoryRecordStore : IOpenStore
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
         _largestValueBytes = Math.Max(_largestValueBytes, metadata.ValueBytes);
         LargeValues.Trees.Set(key, after.Record.ValueKind);
-        if (after.Record.Value is { } value && AttachmentKeys.Contains(key.Span))
-            OnAttachmentStored?.Invoke(key, value);
+        OnStored?.Invoke(key, after.Record);
         Totals = metadata.UpdateTotals(Totals, key, before);
+        Databases.OnReplaced(key, before, metadata);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
         _indexBytes += (after.Record.Exists ? GetIndexBytes(key, metadata) : 0) - (slot < 0 ? 0 : GetIndexBytes(key, before));
         var sortedBytes = leaf.SortedBytes;

@@ -46,6 +46,9 @@ internal sealed class RocksChanges
     /// <summary>Gets or sets the store's key totals after these changes, or null if no record has changed.</summary>
     public KeyTotals? Totals { get; set; }
 
+    /// <summary>Gets or sets <see cref="Totals"/> for each database, or null if all keys are in database 0.</summary>
+    public KeyTotals[]? Databases { get; set; }
+
     /// <summary>
     /// Gets or sets the store's B-tree page counts after these changes, or null if the changes affect no page count.
     /// </summary>
@@ -152,6 +155,8 @@ internal sealed class RocksChanges
             batch.Put(RocksLayout.KeyOf(RocksTable.Configuration), RocksLayout.Configuration(Configuration));
         if (Totals is { } totals)
             batch.Put(RocksLayout.KeyOf(RocksTable.Totals), RocksLayout.Totals(totals));
+        if (Databases is { } databases)
+            batch.Put(RocksLayout.KeyOf(RocksTable.Databases), RocksLayout.Totals(databases));
         if (Pages is { } pages)
             batch.Put(RocksLayout.KeyOf(RocksTable.PageTotals), RocksLayout.Signed(pages.Records, pages.Garbage));
         foreach (var (key, (before, after)) in PageBalances)

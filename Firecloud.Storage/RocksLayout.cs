@@ -1,4 +1,5 @@
-// This file maps the store's logical tables to RocksDB keys and values. Any change to the layout requires a new format number.
+// This file maps the store's logical tables to RocksDB keys and values. Any change that an earlier version would
+// misread requires a new format number.
 //
 // A key starts with the table (1 byte). Rows that belong to a shard continue with the shard (4 bytes, big-endian), the leaf (1
 // byte) and the user key. In the Expiry table, the shard is preceded by the time (8 bytes, big-endian, with the sign bit
@@ -26,6 +27,7 @@ internal enum RocksTable : byte
     CrashVector = (byte)'L', // Holds each member's incarnation number, which increases when it recovers from data loss.
     Configuration = (byte)'C', // Holds the most recently installed cluster configuration.
     Totals = (byte)'U', // Holds aggregate statistics for user keys.
+    Databases = (byte)'W', // Divides the Totals among the databases. It is valid only while it adds up to them.
     PageTotals = (byte)'V', // Holds aggregate statistics for the B-tree pages of collections.
     Garbage = (byte)'G', // Maps a collection's key to its surplus of B-tree pages (stored minus referenced).
     MissingPages = (byte)'M', // Maps a collection's key to its shortfall of B-tree pages (stored minus referenced).
@@ -230,10 +232,11 @@ internal static class RocksLayout
         return writer;
     }
 
-    public static ByteWriter Totals(KeyTotals totals)
+    public static ByteWriter Totals(params ReadOnlySpan<KeyTotals> totals)
     {
-        var writer = new ByteWriter(0, 0, 40);
-        totals.Write(writer);
+        var writer = new ByteWriter(0, 0, 40 * totals.Length);
+        foreach (var each in totals)
+            each.Write(writer);
         return writer;
     }
 

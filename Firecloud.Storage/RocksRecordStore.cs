@@ -142,6 +142,9 @@ internal sealed class RocksRecordStore : IOpenStore
     public KeyTotals Totals => EnsureUsable(_totals);
 
     /// <inheritdoc/>
+    public DatabaseTotals Databases { get; } = new();
+
+    /// <inheritdoc/>
     public PageTotals Pages { get; private set; }
 
     /// <inheritdoc/>
@@ -150,7 +153,7 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <inheritdoc/>
     public LargeValueSizes LargeValues { private get; set; } = new();
 
-    public Action<Key, byte[]>? OnAttachmentStored { private get; set; }
+    public Action<Key, Record>? OnStored { private get; set; }
 
     /// <inheritdoc/>
     public bool IsDirty => !EnsureUsable(_pending).IsEmpty;
@@ -384,6 +387,8 @@ internal sealed class RocksRecordStore : IOpenStore
         Invariant.That(_syncTask.IsCompleted); // Only one sync may be in progress at a time.
         var recycled = _syncing.Recycle();
         var changes = _pending;
+        if (changes.Totals is not null && !Databases.IsEmpty)
+            changes.Databases = Databases.Divide(_totals);
         _syncing = changes;
         _pending = recycled;
         _syncTask = _syncThread.RunAsync(() => Write(changes));
@@ -493,11 +498,11 @@ internal sealed class RocksRecordStore : IOpenStore
         var metadata = RecordMetadata.From(key, after);
         _totals = metadata.UpdateTotals(_totals, key, before);
         _pending.Totals = _totals;
+        Databases.OnReplaced(key, before, metadata);
         _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
         LargeValues.Trees.Set(key, after.Record.ValueKind);
-        if (after.Record.Value is { } value && AttachmentKeys.Contains(key.Span))
-            OnAttachmentStored?.Invoke(key, value);
+        OnStored?.Invoke(key, after.Record);
         ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var hasPendingEntry);
         var wasTombstone = before.IsTombstone || (hasPendingEntry && entry.WasTombstone);
         entry = hasPendingEntry
@@ -578,10 +583,24 @@ internal sealed class RocksRecordStore : IOpenStore
         foreach (var (row, _, version) in ScanTombstones(RocksLayout.KeyOf(RocksTable.Tombstone)))
             Tombstones.Add(RocksLayout.ShardOf(row, _shards), version, 1);
         _totals = _directory.Read(RocksLayout.KeyOf(RocksTable.Totals), _members, _shards, KeyTotals.Read);
+        LoadDatabases();
         Pages = _directory.Read(RocksLayout.KeyOf(RocksTable.PageTotals), _members, _shards, ReadPageTotals);
         _configuration = _directory.Read(RocksLayout.KeyOf(RocksTable.Configuration), _members, _shards, ConfigurationCodec.Read);
         return _directory.Read(RocksLayout.KeyOf(RocksTable.CrashVector), _members, _shards, RocksLayout.ReadCrashVector)
             ?? new CrashVector(_members);
+    }
+
+    // The row is absent or outdated if the numbered databases are empty, or if a version without it has written the store.
+    private void LoadDatabases()
+    {
+        var saved = _directory.Read(RocksLayout.KeyOf(RocksTable.Databases), _members, _shards, KeyTotals.ReadDatabases);
+        if (saved?.Aggregate(_totals, KeyTotals.Subtract) == default(KeyTotals))
+        {
+            Databases.Load(saved!);
+            return;
+        }
+        foreach (var (key, stored) in GetRange(DatabaseKeys.Interval, isReverse: false, int.MaxValue))
+            Databases.OnReplaced(key, before: default, RecordMetadata.From(key, stored));
     }
 
     private T EnsureUsable<T>(T state)

@@ -160,6 +160,9 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <summary>Gets the sizes of the large values in the local store.</summary>
     internal LargeValueSizes LargeValues => _context.Shared.LargeValues;
 
+    /// <inheritdoc cref="Runtime.StoredCollections" path="/summary"/>
+    internal StoredCollections StoredCollections => _context.Shared.StoredCollections;
+
     /// <summary>
     /// Gets or sets a value indicating whether the node is warming up. During warm-up the node serves requests but reports that
     /// it is not ready.

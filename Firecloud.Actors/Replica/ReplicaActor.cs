@@ -95,7 +95,13 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         _store = openStore();
         _store.LargeValues = node.Shared.LargeValues;
         var parent = Context.Parent;
-        _store.OnAttachmentStored = (key, value) => parent.Tell(new AttachmentStored(key, value), ActorRefs.NoSender);
+        _store.OnStored = (key, record) =>
+        {
+            if (record is { Value: not null, ValueKind: not ValueKind.String })
+                node.Shared.StoredCollections.Report(key);
+            else if (record.Value is { } value && AttachmentKeys.Contains(key.Span))
+                parent.Tell(new AttachmentStored(key, value), ActorRefs.NoSender);
+        };
         var frame = node.Settings.FrameSize;
         var limits = new ReplicaLimits(
             frame,

@@ -89,6 +89,8 @@ internal sealed class SharedNodeState(NodeSettings settings, ILoggingAdapter log
 
     public LargeValueSizes LargeValues { get; } = new();
 
+    public StoredCollections StoredCollections { get; } = new();
+
     public Contention Contention { get; } = new();
 
     public Interruptions Interruptions { get; } = new();

@@ -98,6 +98,9 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
 
     /// <summary>Creates a request that returns only statistics. Its interval contains only the empty key.</summary>
     public static RangeRequest ForStatistics(int timeoutMs) => new(new([], [0]), 1, timeoutMs) { WithStatistics = true };
+
+    /// <summary>Returns true for the interval of <see cref="ForStatistics"/>.</summary>
+    public static bool IsForStatistics(KeyInterval interval) => interval is { Start: [], End: [0] };
 }
 
 /// <summary>Specifies how much of an interval one response contains. The values are part of the wire format.</summary>
@@ -194,6 +197,16 @@ internal sealed record RangeStatistics(uint LowestEpoch, uint HighestEpoch, long
     /// Gets a value indicating whether a moving key may have been counted by both its source and its target cell.
     /// </summary>
     public bool HasDuplicates { get; init; }
+
+    /// <summary>Gets the size of each database, or null if only nodes of protocol version 11 have responded in a cell.</summary>
+    public DatabaseSize[]? Databases { get; init; }
+}
+
+/// <summary>The fields of <see cref="RangeStatistics"/> for one database.</summary>
+internal readonly record struct DatabaseSize(long Keys, long Expiring, bool IsCurrent)
+{
+    public static DatabaseSize Add(DatabaseSize left, DatabaseSize right) =>
+        new(left.Keys + right.Keys, left.Expiring + right.Expiring, left.IsCurrent && right.IsCurrent);
 }
 
 /// <summary>A key and the state that it had at some moment while a <see cref="RangeRequest"/> was in progress.</summary>
@@ -329,6 +342,9 @@ internal sealed record RangeSlice(
 {
     /// <summary>Gets the key counts of the responder's store at the time the slice was read.</summary>
     public KeyTotals Totals { get; init; }
+
+    /// <summary>Gets <see cref="Totals"/> for each database, or null unless only statistics were requested.</summary>
+    public KeyTotals[]? Databases { get; init; }
 
     /// <summary>Gets a hash of the ballots that the responder has promised, or null if it was not requested.</summary>
     public ulong? Promises { get; init; }

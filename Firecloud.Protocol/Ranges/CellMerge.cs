@@ -66,5 +66,7 @@ internal static class CellMerge
             )
             {
                 HasDuplicates = left.HasDuplicates || right.HasDuplicates,
+                Databases =
+                    left.Databases is { } own && right.Databases is { } other ? [.. own.Zip(other, DatabaseSize.Add)] : null,
             };
 }

@@ -48,6 +48,9 @@ internal interface IRecordStore
     /// <summary>Gets aggregate statistics for all user keys. The cost must not depend on the number of keys.</summary>
     KeyTotals Totals { get; }
 
+    /// <summary>Gets the shares of the databases in <see cref="Totals"/>.</summary>
+    DatabaseTotals Databases { get; }
+
     /// <summary>Returns the number of stored keys of a shard, including tombstones, without reading any record.</summary>
     long GetCount(int shard)
     {

@@ -23,6 +23,9 @@ internal sealed class LogMarks(IRecordStore store, int shards, Random random)
     /// <summary>Gets the number of writes that the replica may lack.</summary>
     public int Count { get; private set; }
 
+    /// <summary>Gets the keys of those writes.</summary>
+    public IEnumerable<Key> Keys => _slots.SelectMany(slot => slot.Writes.Keys);
+
     /// <summary>Reads the log slots of a store that has been opened or recovered. Its earlier gaps are unknown.</summary>
     public void Load()
     {

@@ -83,9 +83,21 @@ internal static class RangeSliceServer
         return new RangeSlice(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore)
         {
             Totals = store.Totals with { Locked = store.Totals.Locked + marks.Count },
+            Databases = RangeRequest.IsForStatistics(request.Interval) ? CountDatabases(store, marks) : null,
             GapNumber = marks.GapNumber,
             Promises = request.WithPromises ? HashPromises(store, configuration) : null,
         };
+    }
+
+    private static KeyTotals[] CountDatabases(IRecordStore store, LogMarks marks)
+    {
+        var totals = store.Databases.Divide(store.Totals);
+        foreach (var key in marks.Keys.Where(key => !ReservedKeys.Contains(key)))
+        {
+            ref var database = ref totals[DatabaseKeys.GetNumber(key.Span)];
+            database = database with { Locked = database.Locked + 1 };
+        }
+        return totals;
     }
 
     private static ulong HashPromises(IRecordStore store, Configuration configuration)

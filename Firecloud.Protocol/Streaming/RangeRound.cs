@@ -93,7 +93,21 @@ internal sealed class RangeRound(RangeSliceRequest request, Configuration config
             HasDuplicates =
                 configuration.Placement.Map.IsMoving(configuration.Placement.Cell)
                 || Counted.Any(member => _slices[member]!.IsErasing),
+            Databases = GetDatabaseSizes(isCurrent),
         };
+    }
+
+    private DatabaseSize[]? GetDatabaseSizes(bool areAllCurrent)
+    {
+        KeyTotals[][] members = [.. Counted.Select(member => _slices[member]!.Databases).OfType<KeyTotals[]>()];
+        return members is [] ? null : [.. DatabaseKeys.Numbers.Select(GetSize)];
+
+        DatabaseSize GetSize(int database)
+        {
+            var largest = members.Select(totals => totals[database]).MaxBy(totals => totals.Keys);
+            var isCurrent = largest.Locked == 0 && members.Count(totals => totals[database] == largest) == Counted.Count;
+            return new DatabaseSize(largest.Keys, largest.Expiring, isCurrent || areAllCurrent);
+        }
     }
 
     private (List<T> Keys, Key? Last) Merge<T>(Func<KeyMerge, Key, T?> getResult)

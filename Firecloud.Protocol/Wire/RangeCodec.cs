@@ -30,6 +30,7 @@ internal static class RangeCodec
     private const byte HasLastSkipped = 8;
     private const byte IsErasing = 16;
     private const byte HasPromises = 32;
+    private const byte HasDatabases = 64; // Also in range statistics.
 
     // The flag bits of a range response.
     private const byte HasRemaining = 1;
@@ -170,13 +171,7 @@ internal static class RangeCodec
             | (response.HasUnequalPromises ? HasUnequalPromises : 0);
         writer.WriteByte((byte)flags);
         if (response.Statistics is { } statistics)
-        {
-            writer.WriteVarint(statistics.LowestEpoch);
-            writer.WriteVarint(statistics.HighestEpoch);
-            writer.WriteSigned(statistics.Keys);
-            writer.WriteSigned(statistics.Expiring);
-            writer.WriteByte((byte)((statistics.IsCurrent ? IsCurrent : 0) | (statistics.HasDuplicates ? HasDuplicates : 0)));
-        }
+            Write(writer, statistics);
         if (response.Remaining is not null)
             Write(writer, response.Remaining);
         writer.WriteInt32(response.Entries.Count);
@@ -242,14 +237,41 @@ internal static class RangeCodec
             ? count
             : throw new MalformedBytesException($"A snapshot has more than {RangeRequest.MaxIntervals} intervals.");
 
+    private static void Write(ByteWriter writer, RangeStatistics statistics)
+    {
+        var databases = writer.MaxVersion >= RangeRequest.SnapshotVersion ? statistics.Databases : null;
+        var flags =
+            (statistics.IsCurrent ? IsCurrent : 0)
+            | (statistics.HasDuplicates ? HasDuplicates : 0)
+            | (databases is null ? 0 : HasDatabases);
+        writer.WriteVarint(statistics.LowestEpoch);
+        writer.WriteVarint(statistics.HighestEpoch);
+        writer.WriteSigned(statistics.Keys);
+        writer.WriteSigned(statistics.Expiring);
+        writer.WriteByte((byte)flags);
+        foreach (var size in databases ?? [])
+        {
+            writer.WriteSigned(size.Keys);
+            writer.WriteSigned(size.Expiring);
+            writer.WriteByte(size.IsCurrent ? IsCurrent : (byte)0);
+        }
+    }
+
     private static RangeStatistics ReadStatistics(ref ByteReader reader)
     {
         var lowest = reader.ReadEpoch();
         var highest = reader.ReadEpoch();
         var keys = reader.ReadSigned();
         var expiring = reader.ReadSigned();
-        var flags = reader.ReadFlags(IsCurrent | HasDuplicates);
-        return new(lowest, highest, keys, expiring, (flags & IsCurrent) != 0) { HasDuplicates = (flags & HasDuplicates) != 0 };
+        var flags = reader.ReadFlags(IsCurrent | HasDuplicates | HasDatabases);
+        var databases = (flags & HasDatabases) != 0 ? new DatabaseSize[DatabaseKeys.Count] : null;
+        for (var i = 0; i < databases?.Length; i++)
+            databases[i] = new DatabaseSize(reader.ReadSigned(), reader.ReadSigned(), reader.ReadFlags(IsCurrent) != 0);
+        return new(lowest, highest, keys, expiring, (flags & IsCurrent) != 0)
+        {
+            HasDuplicates = (flags & HasDuplicates) != 0,
+            Databases = databases,
+        };
     }
 
     public static void Write(ByteWriter writer, CellRangeRequest request)
@@ -348,13 +370,15 @@ internal static class RangeCodec
         writer.WriteVarint(slice.Epoch);
         writer.WriteFixed64(slice.Nonce);
         ReplicaCodec.Write(writer, slice.CrashVector);
+        var databases = writer.MaxVersion >= RangeRequest.SnapshotVersion ? slice.Databases : null;
         var flags =
             (slice.HasMore ? HasMore : 0)
             | (slice.Hash is null ? 0 : HasRecords)
             | (slice.IsSame ? IsSame : 0)
             | (slice.LastSkipped is null ? 0 : HasLastSkipped)
             | (slice.IsErasing ? IsErasing : 0)
-            | (slice.Promises is null ? 0 : HasPromises);
+            | (slice.Promises is null ? 0 : HasPromises)
+            | (databases is null ? 0 : HasDatabases);
         writer.WriteByte((byte)flags);
         if (slice.Hash is { } hash)
         {
@@ -371,6 +395,8 @@ internal static class RangeCodec
         writer.WriteVarint(slice.GapNumber);
         if (slice.Promises is { } promises)
             writer.WriteFixed64(promises);
+        foreach (var totals in databases ?? [])
+            totals.Write(writer);
     }
 
     public static RangeSlice ReadSlice(ref ByteReader reader)
@@ -379,7 +405,7 @@ internal static class RangeCodec
         var epoch = reader.ReadEpoch();
         var nonce = reader.ReadFixed64();
         var crashVector = ReplicaCodec.ReadCrashVector(ref reader);
-        var flags = reader.ReadFlags(HasMore | HasRecords | IsSame | HasLastSkipped | IsErasing | HasPromises);
+        var flags = reader.ReadFlags(HasMore | HasRecords | IsSame | HasLastSkipped | IsErasing | HasPromises | HasDatabases);
         var entries =
             (flags & HasRecords) != 0
                 ? Array.ConvertAll(RecoveryCodec.ReadRecords(ref reader), r => SliceEntry.FromRecord(r.Key, r.Stored))
@@ -395,6 +421,7 @@ internal static class RangeCodec
             Totals = KeyTotals.Read(ref reader),
             GapNumber = reader.ReadVarint(),
             Promises = (flags & HasPromises) != 0 ? reader.ReadFixed64() : null,
+            Databases = (flags & HasDatabases) != 0 ? KeyTotals.ReadDatabases(ref reader) : null,
         };
     }
 

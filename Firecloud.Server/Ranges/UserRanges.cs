@@ -76,10 +76,6 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     public UserRanges WithDatabase(int? database) =>
         new(node, user, cancellationToken, Flow) { OmittedShards = OmittedShards, Database = database };
 
-    /// <summary>Returns the same operations with the rights of a member. The work is still charged to the user.</summary>
-    public UserRanges WithMemberRights() =>
-        new(node, AccessPolicy.Member, cancellationToken, Flow) { OmittedShards = OmittedShards, Database = Database };
-
     /// <summary>Returns the stored key for a name.</summary>
     public Key ToKey(byte[] name) => new(DatabaseKeys.ToKey(Database ?? 0, name));
 
@@ -196,13 +192,13 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return (count, remaining);
     }
 
-    /// <summary>Returns the number of keys of all users and databases, and the number of those that expire.</summary>
+    /// <summary>Returns the replicas' counts of the keys of all users.</summary>
     /// <param name="timeoutMs">The maximum time to wait for a quorum of each cell, in milliseconds.</param>
-    /// <param name="waitsForReplicas">
-    /// True to repeat the read for a short time until the replicas agree. Under continuous writes, they may never agree.
+    /// <param name="isSufficient">
+    /// Returns false to repeat the read, which goes on for a short time. Under continuous writes, the replicas may never agree.
     /// </param>
     /// <exception cref="RangeRefusedException">A cell did not respond.</exception>
-    public async Task<RangeStatistics> CountAllAsync(int timeoutMs, bool waitsForReplicas)
+    public async Task<RangeStatistics> CountAllAsync(int timeoutMs, Predicate<RangeStatistics> isSufficient)
     {
         if (OmitsAllShards)
             return new RangeStatistics(0, 0, 0, 0, IsCurrent: true);
@@ -211,7 +207,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
             var request = RangeRequest.ForStatistics(timeoutMs) with { MissingShards = OmittedShards };
             var page = await node.ReadRangeAsync(request, AccessPolicy.Member, cancellationToken, Flow);
             var statistics = ThrowIfRefused(page).Statistics!;
-            if (statistics.IsCurrent || statistics.HasDuplicates || !waitsForReplicas || delayMs > MaxCountDelayMs)
+            if (statistics.HasDuplicates || isSufficient(statistics) || delayMs > MaxCountDelayMs)
                 return statistics;
             await Task.Delay(TimeSpan.FromMilliseconds(delayMs), node.Time, cancellationToken);
         }

@@ -136,13 +136,34 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
         Assert.Equal((":1", "nil"), (await ProduceAsync("LLEN @"), await ProduceAsync("GET @2")));
     }
 
+    [Theory]
+    [InlineData("BLPOP @ 0", "RPUSH @ a", """["@", "a"]""")]
+    [InlineData("BZPOPMIN @ 0", "ZADD @ 1 a", """["@", "a", "1"]""")]
+    [InlineData("XREAD BLOCK 0 STREAMS @ $", "XADD @ 1 f v", """[["@", [["1-0", ["f", "v"]]]]]""")]
+    public async Task Blocking_command_beyond_the_watch_limit_wakes_while_the_clock_stands_still(
+        string command,
+        string add,
+        string expected
+    )
+    {
+        await BlockAsync($"BLPOP {string.Join(' ', Enumerable.Range(0, WaitQueues.MaxWatchedKeys).Select(i => $"@{i}"))} 0");
+        var client = await BlockAsync(command);
+        // These writes give the first reads of the key time to end.
+        for (var i = 0; i < 20; i++)
+            await ProduceAsync("INCR @n");
+        await ProduceAsync(add);
+        Assert.Equal(Bind(expected), await client.ReadAsync());
+    }
+
     [Fact]
     public async Task Blocking_command_polls_the_keys_that_exceed_the_watch_limit_in_rotation()
     {
+        await ProduceAsync("XGROUP CREATE @s g $ MKSTREAM");
         var others = Enumerable.Range(0, WaitQueues.MaxWatchedKeys + (2 * WaitQueues.MaxPollsPerTick)).Select(i => $"@{i}");
-        var client = await BlockAsync($"BLPOP {string.Join(' ', others)} @ 0");
-        await ProduceAsync("RPUSH @ a");
-        Assert.Equal(Bind("""["@", "a"]"""), await ReadWhileTickingAsync(client));
+        await BlockAsync($"BLPOP {string.Join(' ', others)} 0");
+        var client = await BlockAsync("XREADGROUP GROUP g c BLOCK 0 STREAMS @s >");
+        await ProduceAsync("DEL @s"); // The replica does not announce a deletion.
+        Assert.Matches("^-(NOGROUP|UNBLOCKED)", await ReadWhileTickingAsync(client));
     }
 
     [Fact]

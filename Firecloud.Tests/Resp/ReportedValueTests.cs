@@ -11,18 +11,19 @@ namespace Firecloud.Tests.Resp;
 public sealed class ReportedValueTests
 {
     [Fact]
-    public async Task INFO_counts_each_key_in_its_own_database_or_omits_the_counts()
+    public async Task INFO_counts_each_key_in_its_own_database()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();
         await client.PipelineAsync(["SET", "a", "1"], ["SELECT", "3"], ["SET", "b", "1"], ["SETEX", "c", "600", "1"]);
-        Assert.Equal(["db0:keys=1,expires=0,avg_ttl=0", "db3:keys=2,expires=1"], await GetDatabasesAsync("INFO"));
+        Assert.Equal(["db0:keys=1,expires=0,avg_ttl=0", "db3:keys=2,expires=1"], await GetDatabasesAsync("INFO", "keyspace"));
 
-        await client.ExecuteAsync(["MSET", .. Enumerable.Range(0, 1000).SelectMany(i => new[] { $"{i}", "1" })]);
-        string[] all = ["db0:keys=1,expires=0,avg_ttl=0", "db3:keys=1002,expires=1"];
+        await client.ExecuteAsync(["MSET", .. Enumerable.Range(0, 5000).SelectMany(i => new[] { $"{i}", "1" })]);
+        Assert.Equal(":5002", await client.ExecuteAsync("DBSIZE"));
+        string[] all = ["db0:keys=1,expires=0,avg_ttl=0", "db3:keys=5002,expires=1"];
         Assert.Equal(all, await GetDatabasesAsync("INFO", "keyspace"));
         Assert.Equal(all, await GetDatabasesAsync("INFO", "all"));
-        Assert.Empty(await GetDatabasesAsync("INFO"));
+        Assert.Equal(all, await GetDatabasesAsync("INFO"));
 
         async Task<string[]> GetDatabasesAsync(params string[] command) =>
             [.. Regex.Matches(await client.ExecuteAsync(command), @"db\d+:[\w=,]+").Select(match => match.Value)];

@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Model;
+using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
@@ -39,5 +40,36 @@ public sealed class KeyTotalsTests : IDisposable
         foreach (var name in names)
             StoreFixture.Put(reopened, new Key(name), new Record { Version = version with { Sequence = 3 } });
         Assert.Equal(default, reopened.Totals);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Store_counts_each_database_across_a_restart(bool isRowOutdated)
+    {
+        var row = RocksLayout.KeyOf(RocksTable.Databases);
+        await PutAsync(0, 1, 15);
+        byte[] outdated = [];
+        _fixture.ModifyDatabase(db => outdated = db.Get(row));
+        await PutAsync(1, 1, 2);
+        if (isRowOutdated)
+            _fixture.ModifyDatabase(db => db.Put(row, outdated));
+
+        using var reopened = _fixture.Open();
+
+        long[] expected = [1, 3, 1, .. new long[12], 1];
+        Assert.Equal(expected, reopened.Databases.Divide(reopened.Totals).Select(totals => totals.Keys));
+    }
+
+    private async Task PutAsync(params int[] databases)
+    {
+        using var store = _fixture.Open();
+        foreach (var database in databases)
+            StoreFixture.Put(
+                store,
+                new Key(DatabaseKeys.ToKey(database, Make.Bytes($"{store.Count}"))),
+                StoreFixture.Value(1, "v")
+            );
+        await store.SyncAsync();
     }
 }

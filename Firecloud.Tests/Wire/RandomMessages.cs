@@ -129,7 +129,14 @@ internal sealed class RandomMessages(Random random)
             MessageKind.RangeResponse => NextBool()
                 ? new RangeResponse(RandomArray(() => RangeEntry(SliceEntry())), NextBool() ? Interval() : null)
                 {
-                    Statistics = NextBool() ? new(Epoch(), Epoch(), random.NextInt64(), random.Next(), NextBool()) : null,
+                    Statistics = NextBool()
+                        ? new(Epoch(), Epoch(), random.NextInt64(), random.Next(), NextBool())
+                        {
+                            Databases = NextBool()
+                                ? [.. DatabaseKeys.Numbers.Select(n => new DatabaseSize(n, 1, NextBool()))]
+                                : null,
+                        }
+                        : null,
                 }
                 : RangeResponse.Refused(Refusal() with { VotesReachable = Member(), VotesNeeded = Member() }),
             _ when PublishMessageSamples.Covers(kind) => PublishMessageSamples.Next(kind, random),
@@ -170,7 +177,10 @@ internal sealed class RandomMessages(Random random)
                 CrashVector(),
                 RandomArray(SliceEntry),
                 NextBool()
-            ),
+            )
+            {
+                Databases = NextBool() ? [.. DatabaseKeys.Numbers.Select(n => new KeyTotals(n, 1, 2, NextUInt64()))] : null,
+            },
             MessageKind.ChangesRequest => new ChangesRequest(
                 Member(),
                 Epoch(),

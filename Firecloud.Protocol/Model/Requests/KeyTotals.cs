@@ -12,6 +12,18 @@ internal readonly record struct KeyTotals(long Keys, long Expiring, long Locked,
     public static KeyTotals Read(ref ByteReader reader) =>
         new(reader.ReadSigned(), reader.ReadSigned(), reader.ReadSigned(), reader.ReadFixed64());
 
+    /// <summary>Reads the totals of each database.</summary>
+    public static KeyTotals[] ReadDatabases(ref ByteReader reader)
+    {
+        var totals = new KeyTotals[DatabaseKeys.Count];
+        for (var i = 0; i < totals.Length; i++)
+            totals[i] = Read(ref reader);
+        return totals;
+    }
+
+    public static KeyTotals Subtract(KeyTotals all, KeyTotals part) =>
+        new(all.Keys - part.Keys, all.Expiring - part.Expiring, all.Locked - part.Locked, all.Digest ^ part.Digest);
+
     public void Write(ByteWriter writer)
     {
         writer.WriteSigned(Keys);

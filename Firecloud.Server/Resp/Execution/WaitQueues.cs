@@ -1,6 +1,7 @@
 // These queues only decide when a connection that is blocked in a command such as BLPOP retries its pop. A wrong element count
-// can therefore delay a pop, but never loses an element. All waiters on a key share one watch, and one read per change. See
+// can therefore delay a pop, but never loses an element. All waiters on a key share one read per change. See
 // docs/internals/collections.md.
+using System.Collections.Concurrent;
 using System.Text.Unicode;
 using Firecloud.Client;
 using Firecloud.Common.Timing;
@@ -17,7 +18,8 @@ namespace Firecloud.Server.Resp.Execution;
 internal sealed class WaitQueues(ServerContext server, string user)
 {
     /// <summary>
-    /// The maximum number of keys to watch instead of polling. The rest of the user's watch quota is left for subscriptions.
+    /// The maximum number of keys to watch. The local replica announces the changes of the others, and the rest of the user's
+    /// watch quota is left for subscriptions.
     /// </summary>
     public const int MaxWatchedKeys = 64;
 
@@ -37,7 +39,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
 
     private readonly Lock _lock = new();
     private readonly Flow _flow = new(user);
-    private readonly Dictionary<Key, KeyQueue> _queues = [];
+    private readonly ConcurrentDictionary<Key, KeyQueue> _queues = [];
     private readonly List<KeyQueue> _watched = [];
     private readonly LinkedList<KeyQueue> _polled = [];
     private long _nextWatchMs = long.MinValue;
@@ -78,9 +80,11 @@ internal sealed class WaitQueues(ServerContext server, string user)
                 queue.HasHadReaders = true;
                 Refresh(queue);
             }
-            if (!_isTicking)
-                _ = Task.Run(TickAsync);
+            if (_isTicking)
+                return;
             _isTicking = true;
+            server.Node.StoredCollections.Stored += OnStored;
+            _ = Task.Run(TickAsync);
         }
     }
 
@@ -206,6 +210,12 @@ internal sealed class WaitQueues(ServerContext server, string user)
         queue.FailingSinceMs = null;
     }
 
+    private void OnStored(Key key)
+    {
+        if (_queues.TryGetValue(key, out var queue) && !queue.IsWatched)
+            ThreadPool.UnsafeQueueUserWorkItem(Refresh, queue, preferLocal: false);
+    }
+
     // Rereads the key. If a read is already in flight, the new read starts when that one completes.
     private void Refresh(KeyQueue queue)
     {
@@ -247,9 +257,11 @@ internal sealed class WaitQueues(ServerContext server, string user)
                         StopWatch(queue);
                     Refresh(queue);
                 }
-                _isTicking = _queues.Count > 0;
-                if (!_isTicking)
-                    return;
+                if (!_queues.IsEmpty)
+                    continue;
+                _isTicking = false;
+                server.Node.StoredCollections.Stored -= OnStored;
+                return;
             }
         }
     }
@@ -284,6 +296,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
                     _nextWatchMs = NowMs + WatchLingerMs;
                     StopWatch(queue);
                 }
+                queue.IsWatched = queue.PollNode.List is null;
                 Refresh(queue); // Reread the key, because it may have changed before the watch was established.
             }
         });
@@ -293,6 +306,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
     {
         if (!_watched.Remove(queue))
             return;
+        queue.IsWatched = false;
         _polled.AddLast(queue.PollNode);
         RemoveIfUnused(queue);
         server.Watches.UnsubscribeAll(queue);
@@ -303,7 +317,7 @@ internal sealed class WaitQueues(ServerContext server, string user)
         if (queue.Waiters.Count > 0 || queue.PollNode.List is null)
             return;
         _polled.Remove(queue.PollNode);
-        _queues.Remove(queue.Key);
+        _queues.TryRemove(queue.Key, out _);
         queue.IsDisconnected = true;
     }
 
@@ -317,6 +331,9 @@ internal sealed class WaitQueues(ServerContext server, string user)
 
         // This key's entry in the polling list. The entry is unlinked while the key has a watch.
         public LinkedListNode<KeyQueue> PollNode => field ??= new(this);
+
+        // True once the key's watch reports its changes. The replica's thread reads this without the lock.
+        public bool IsWatched { get; set; }
 
         // The estimated number of elements.
         public long Count { get; set; }

@@ -65,6 +65,8 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public KeyTotals Totals => _store.Totals;
 
+    public DatabaseTotals Databases => _store.Databases;
+
     public bool IsDirty => _syncedCount < _journal.Count;
 
     /// <summary>Gets the number of journal entries written so far. A sync that starts now makes all of them durable.</summary>

@@ -6,6 +6,7 @@ using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
 using Firecloud.Common.Timing;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
 using Firecloud.Server.Ranges;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
@@ -15,9 +16,6 @@ namespace Firecloud.Server.Resp.Commands.Node;
 /// <summary>Implements the Redis INFO command.</summary>
 internal static class RespInfo
 {
-    // The number of keys outside database 0 that an INFO without the name of the keyspace section reads at most.
-    private const int MaxUnrequestedKeys = 1000;
-
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(1);
 
     private static readonly string[] Sections =
@@ -164,37 +162,26 @@ internal static class RespInfo
             _ => GetLocalFields(section, call, call.Server) ?? await GetFirecloudFieldsAsync(call.Server),
         };
 
-    // Clients send INFO whenever they connect, so wait for the replicas and read many keys only on request. The replicas count
-    // all databases together, so the section is empty if that total cannot be divided, for example during an outage.
+    // Clients send INFO whenever they connect, so wait for the replicas only on request.
     private static async Task<(string, object)[]> GetKeyspaceFieldsAsync(CommandCall call, UserRanges ranges)
     {
-        var node = call.Server.Node;
-        var isNamed = HasArgument("keyspace");
-        var isRequested = isNamed || HasArgument("all") || HasArgument("everything");
-        var readsAllKeys = isRequested && ranges.User.Level >= AccessLevel.Read;
-        var allKeys = ranges.WithMemberRights(); // A monitor may see the counts without the right to read keys.
-        if (node.LastingOutage is not null)
+        var isNamed = call.Arguments.Any(argument => CommandCall.Is(argument, "keyspace"));
+        if (call.Server.Node.LastingOutage is not null)
             return [];
         try
         {
-            var totals = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
-            if (totals.Keys == 0 || !(readsAllKeys || await DatabaseSizes.IsCheapAsync(allKeys, MaxUnrequestedKeys)))
-                return [];
-            return FormatKeyspace(await DatabaseSizes.CountAsync(allKeys, totals));
+            var totals = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, read => read.IsCurrent || !isNamed);
+            var used = (totals.Databases ?? []).Index().Where(each => each.Item.Keys > 0);
+            return [.. used.Select(each => ($"db{each.Index}", (object)FormatSize(each.Item)))];
         }
         catch (RangeRefusedException)
         {
             return [];
         }
-
-        bool HasArgument(string name) => call.Arguments.Any(argument => CommandCall.Is(argument, name));
     }
 
-    private static (string, object)[] FormatKeyspace((long Keys, long Expiring)[] sizes) =>
-        [.. sizes.Index().Where(each => each.Item.Keys > 0).Select(each => ($"db{each.Index}", (object)FormatSize(each.Item)))];
-
     // The average time to live is known only if no key has one.
-    private static string FormatSize((long Keys, long Expiring) size) =>
+    private static string FormatSize(DatabaseSize size) =>
         $"keys={size.Keys},expires={size.Expiring}{(size.Expiring == 0 ? ",avg_ttl=0" : "")}";
 
     private static (string, object)[] GetServerFields(CommandCall call, ServerContext server)

@@ -15,6 +15,9 @@ namespace Firecloud.Server.Resp.Commands.Node;
 /// <summary>Implements the Redis server commands, such as INFO, CONFIG and TIME.</summary>
 internal static class ServerCommands
 {
+    // The size up to which DBSIZE counts the keys of a busy database, which is faster than waiting for the replicas to agree.
+    private const int MaxListedKeys = 4096;
+
     /// <summary>
     /// The Redis version that Firecloud reports. Client libraries use it to decide which commands are available.
     /// </summary>
@@ -42,9 +45,7 @@ internal static class ServerCommands
                 + "Every node reports the role `master`, because "
                 + "every node accepts writes, except on the [Redis Cluster listener](redis-protocol.md#redis-cluster) and "
                 + "to StackExchange.Redis during a [switchover](../internals/protocol.md#switchover). "
-                + "The section `keyspace` reads all keys of databases 1 to 15 if a user with read access names it "
-                + "or `all`. Otherwise, it is empty while they have more than 1,000 keys. The counts are "
-                + "estimates during writes and shard moves, and `avg_ttl` is omitted if any key expires. "
+                + "The counts of `keyspace` are estimates during writes and shard moves, and `avg_ttl` is omitted if any key expires. "
                 + "A user with key prefixes receives no totals of the server.",
             Plan = RespInfo.Plan,
             RunsWhen = IsOutsideTransaction,
@@ -86,12 +87,11 @@ internal static class ServerCommands
         {
             Group = Group,
             Summary =
-                "Returns the number of keys in the database, without locks and internal records. The cost usually depends only on "
-                + "the number of keys in databases 1 to 15, and is low in an almost empty database. For a user with key prefixes, reads and counts only the keys "
-                + "with those prefixes.",
+                "Returns the number of keys in the database, without locks and internal records, in constant time. For a user with "
+                + "key prefixes, reads and counts only the keys with those prefixes.",
             Atomicity =
-                "The count is exact if the replicas of a quorum agree within about 250 ms. It is approximate while writes never "
-                + "pause or a member catches up. An expired key can count until it is removed, about one second later.",
+                "Above 4,096 keys, the count is approximate while the writes to the database never pause for 250 ms or a member "
+                + "catches up. An expired key can count until it is removed, about one second later.",
             Differences =
                 "The command is not allowed inside a transaction. It reads all keys while shards move between cells, because the "
                 + "counters then include some keys twice.",
@@ -113,11 +113,15 @@ internal static class ServerCommands
 
     private static async Task<ResponseWriter> CountKeysAsync(CommandCall call, UserRanges ranges)
     {
-        var totals = ranges.HasPrefixes
-            ? null
-            : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true);
-        var count = totals is { HasDuplicates: false }
-            ? await DatabaseSizes.CountDefaultAsync(ranges, totals)
+        var totals =
+            ranges.User.Prefixes.Count > 0
+                ? null
+                : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, read =>
+                    read.Databases?[call.Database] is not { IsCurrent: false, Keys: > MaxListedKeys }
+                );
+        var size = totals is { HasDuplicates: false } ? totals.Databases?[call.Database] : null;
+        var count = size is { IsCurrent: true } or { Keys: > MaxListedKeys }
+            ? size.Value.Keys
             : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, RangeExtent.Large)).Count;
         return writer => writer.Integer(count);
     }
