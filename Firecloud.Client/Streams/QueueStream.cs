@@ -1,5 +1,4 @@
 using Firecloud.Protocol.Collections;
-using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Streams;
 
