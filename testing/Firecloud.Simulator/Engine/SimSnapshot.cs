@@ -36,9 +36,10 @@ internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
     /// </summary>
     public void Check(IEnumerable<Checked.Operation> collections)
     {
-        var strings = simulation.Keys.Select(key =>
-            CollectionSteps.ToGet(key, Get(key).Value is { } value ? Encoding.ASCII.GetString(value) : null)
-        );
+        // A backup omits locks, so their absence says nothing about its instant.
+        var strings = simulation
+            .Keys.Where(key => !LockNames.IsLockKey(key.Span))
+            .Select(key => CollectionSteps.ToGet(key, Get(key).Value is { } value ? Encoding.ASCII.GetString(value) : null));
         var now = simulation.Workload.NextTimestamp();
         var read = new Checked.HistoryTransaction([.. strings, .. collections], Checked.Outcome.Done, _calledAt, now);
         if (Checked.SerializabilityChecker.Check([.. _history, read]) is { Verdict: Checked.Verdict.Violation } result)
