@@ -15,6 +15,7 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
   versions COMMIT   compare this build with the build of another commit
   networks COMMIT   compare this build with that commit over delayed and lossy links
   bulk [COMMIT]     compare recovery, repair, shard moves, backup, restore and expiration with that commit and etcd
+  sweep             compare the CPU time of every Redis command with Redis, on small and large inputs
   abuse             measure a second user's latency under each known attack
 
 Other suites: transactions, ranges, collections, streams, cells, commits, watch, locks, logs.

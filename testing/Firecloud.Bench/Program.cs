@@ -8,6 +8,7 @@ using Firecloud.Bench.Latency;
 using Firecloud.Bench.Locks;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Suites;
+using Firecloud.Bench.Sweep;
 using Firecloud.TestSupport.Processes;
 
 if (args is [LockCallers.CommandName, var address, var endAt])
@@ -37,6 +38,7 @@ Suite[] suites =
 var root = new RootCommand("Benchmarks Firecloud and compares it with other stores.");
 foreach (var suite in suites)
     root.Subcommands.Add(SuiteCommand.Create(suite));
+root.Subcommands.Add(SweepCommand.Create());
 ServerProcess.KillAllOnSignals();
 var parsed = root.Parse(args);
 var exitCode = await parsed.InvokeAsync();
