@@ -161,6 +161,21 @@ public sealed class PausedNodeTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Resumed_node_keeps_the_push_of_a_reset_connection_beside_a_later_push()
+    {
+        await using var client = await ConnectAsync(node: 2);
+
+        await PauseDuringAsync(node: 2, async () =>
+        {
+            await client.SendAsync(Encode("RPUSH jobs first"), CancellationToken.None);
+            client.Socket.Close(timeout: 0);
+            Assert.Equal(":1", await ExecuteAsync(OtherNode, "RPUSH jobs second"));
+        });
+
+        await Polling.UntilAsync(async () => await ExecuteAsync(OtherNode, "LLEN jobs") == ":2");
+    }
+
+    [Fact]
     public async Task Listings_and_counts_are_exact_while_the_owner_is_paused_and_resumes()
     {
         var options = new FirecloudClientOptions { OperationTimeout = Polling.Timeout };

@@ -27,7 +27,10 @@ internal interface IRemoteClient
 /// <param name="HasGivenUp">False if the client has closed its connection without waiting for a response.</param>
 internal readonly record struct ClientDeparture(long Us, bool HasGivenUp)
 {
-    /// <summary>Gets a value indicating whether the time of the close is unknown, as it is after a reset.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the client may not have waited after all. The time of a reset is unknown, and so is that
+    /// of any unread input but the last.
+    /// </summary>
     public bool IsEstimate { get; init; }
 
     public bool HasCertainlyGivenUp => HasGivenUp && !IsEstimate;

@@ -15,9 +15,9 @@ internal static class DepartedWrites
     {
         if (GetDeparture(pending, nowMs) is not { } departure)
             return null;
-        if (departure.HasGivenUp)
+        if (departure.HasCertainlyGivenUp)
             return (departure.Us, OvertakenBy.AnyWrite);
-        if (IsOverdue(departure, nowMs))
+        if (departure.HasGivenUp || IsOverdue(departure, nowMs))
             return (departure.Us, OvertakenBy.Conflict);
         // A short delay is normal for a busy key. It stops a write only if that is certain to lose nothing.
         return pending.Scope.IsJoint ? null : (departure.Us + (ClockToleranceMs * 1000), OvertakenBy.Replacement);

@@ -34,9 +34,9 @@ internal sealed class ClientPresence : IRemoteClient
     private long _arrivedUs;
     private long _presentUs;
     private long _observedMs = long.MinValue;
+    private long _openUntilMs;
     private long? _closedMs;
     private long? _acknowledgedBytes;
-    private bool _isCloseTimeKnown;
     private bool _isHalfClosed;
     private bool _hasWaitedForEarlierInput;
 
@@ -114,17 +114,10 @@ internal sealed class ClientPresence : IRemoteClient
             if (_closedMs is not { } closedMs || _presentUs == 0)
                 return null;
             var hasWaited = _hasWaitedForEarlierInput || closedMs - (_presentUs / 1000) >= MinWaitMs;
-            return new ClientDeparture(_presentUs, HasGivenUp: hasWaited && !_isHalfClosed)
-            {
-                IsEstimate =
-                    !_isCloseTimeKnown && !_hasWaitedForEarlierInput && MayHidePromptClose(_interruptions.GetPause(nowMs)),
-            };
+            var isEstimate = _openUntilMs < (_presentUs / 1000) + MinWaitMs;
+            return new ClientDeparture(_presentUs, HasGivenUp: hasWaited && !_isHalfClosed) { IsEstimate = isEstimate };
         }
     }
-
-    // A running node notices a reset at once, so its time is in doubt only if the node was paused right after the input.
-    private bool MayHidePromptClose(Interruption? pause) =>
-        pause?.StartMs - MinWaitMs < _presentUs / 1000 && _presentUs / 1000 <= pause!.EndMs;
 
     // Returns true if this is the first input, or the first since an interruption that may have kept it in the socket.
     private bool HasLateInput(Interruption? pause, Interruption? outage) =>
@@ -157,8 +150,10 @@ internal sealed class ClientPresence : IRemoteClient
         {
             if (HasClosed)
                 return;
-            _isCloseTimeKnown = TcpProgress.HasCloseAge(_socket);
-            _closedMs = GetTimeMs(TcpProgress.GetCloseAgeMs);
+            var isTimeKnown = TcpProgress.HasCloseAge(_socket);
+            var closedMs = GetTimeMs(TcpProgress.GetCloseAgeMs);
+            _openUntilMs = isTimeKnown ? closedMs : _observedMs;
+            _closedMs = closedMs;
         }
     }
 

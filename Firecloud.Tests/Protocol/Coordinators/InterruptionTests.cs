@@ -96,6 +96,17 @@ public class InterruptionTests
         Assert.Equal(ResultKind.Refused, GatewayHarness.GetResult(Submit(client)).Kind);
     }
 
+    [Theory]
+    [InlineData(ShortMs)]
+    [InlineData(LongMs)]
+    public void Only_a_conflict_overtakes_the_write_of_a_client_that_may_not_have_waited(int pauseMs)
+    {
+        var client = new Client(this) { HasClosed = true, IsEstimate = true };
+        Pause(pauseMs);
+        Submit(client);
+        Assert.Equal(OvertakenBy.Conflict, Assert.Single(TakeRequests()).Arrival!.OvertakenBy);
+    }
+
     [Fact]
     public void New_ballot_of_the_same_owner_stops_no_write()
     {
@@ -363,10 +374,13 @@ public class InterruptionTests
 
         public bool HasWaited { get; init; } = true;
 
+        public bool IsEstimate { get; init; }
+
         public long ArrivedUs { get; init; } = test._nowMs * 1000;
 
         public bool MayHaveLeft() => test._node.Interruptions.HasWaitedThroughOutage(_receivedMs);
 
-        public ClientDeparture? GetDeparture(long nowMs) => HasClosed ? new ClientDeparture(ArrivedUs, HasWaited) : null;
+        public ClientDeparture? GetDeparture(long nowMs) =>
+            HasClosed ? new ClientDeparture(ArrivedUs, HasWaited) { IsEstimate = IsEstimate } : null;
     }
 }
