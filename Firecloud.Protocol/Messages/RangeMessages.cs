@@ -198,7 +198,9 @@ internal sealed record RangeStatistics(uint LowestEpoch, uint HighestEpoch, long
     /// </summary>
     public bool HasDuplicates { get; init; }
 
-    /// <summary>Gets the size of each database, or null if only nodes of protocol version 11 have responded in a cell.</summary>
+    /// <summary>
+    /// Gets the size of each database, or null if a replica is far behind or only nodes of protocol version 11 have responded.
+    /// </summary>
     public DatabaseSize[]? Databases { get; init; }
 }
 

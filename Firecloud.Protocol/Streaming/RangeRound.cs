@@ -10,6 +10,9 @@ namespace Firecloud.Protocol.Streaming;
 /// <param name="rules">The protocol rules.</param>
 internal sealed class RangeRound(RangeSliceRequest request, Configuration configuration, Rules rules)
 {
+    // Writes in flight rarely explain a larger difference, and nothing shows which of the replicas is behind.
+    private const int MaxCountDifference = 1024;
+
     private readonly RangeSlice?[] _slices = new RangeSlice?[configuration.Members.Count];
     private readonly RangeOrder _order = new(request.IsReverse, request.InLeafOrder, configuration.Shards);
     private Tally _tally;
@@ -100,7 +103,10 @@ internal sealed class RangeRound(RangeSliceRequest request, Configuration config
     private DatabaseSize[]? GetDatabaseSizes(bool areAllCurrent)
     {
         KeyTotals[][] members = [.. Counted.Select(member => _slices[member]!.Databases).OfType<KeyTotals[]>()];
-        return members is [] ? null : [.. DatabaseKeys.Numbers.Select(GetSize)];
+        return members is [] || DatabaseKeys.Numbers.Any(IsLagging) ? null : [.. DatabaseKeys.Numbers.Select(GetSize)];
+
+        bool IsLagging(int database) =>
+            members.Max(totals => totals[database].Keys) - members.Min(totals => totals[database].Keys) > MaxCountDifference;
 
         DatabaseSize GetSize(int database)
         {

@@ -31,6 +31,26 @@ public class RangeRoundTests
     }
 
     [Theory]
+    [InlineData(0, true)]
+    [InlineData(1024, false)]
+    [InlineData(1025, null)]
+    public void Statistics_omit_the_databases_if_a_replica_is_far_behind(int missedKeys, bool? isCurrent)
+    {
+        var bench = new ScanHarness();
+        for (var i = 0; i < missedKeys; i++)
+            bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", 1);
+        var request = new RangeSliceRequest(0, 0, RangeRequest.ForStatistics(1).Interval, false, 1, RangeSliceContent.Keys);
+        var round = new RangeRound(request, bench.Replicas.Configuration, Rules.Protocol);
+        foreach (var member in (int[])[0, 1])
+            round.Add(Make.Slice(bench.Replicas.Stores[member], bench.Replicas.Configuration, member, request, 1000));
+
+        var databases = round.GetStatistics().Databases;
+
+        Assert.Equal(isCurrent, databases?[0].IsCurrent);
+        Assert.NotEqual(false, databases?[1].IsCurrent);
+    }
+
+    [Theory]
     [InlineData(true, 0, 1)]
     [InlineData(true, 1, 2, 3)]
     [InlineData(false, 0)]

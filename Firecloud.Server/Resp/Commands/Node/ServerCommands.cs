@@ -45,7 +45,8 @@ internal static class ServerCommands
                 + "Every node reports the role `master`, because "
                 + "every node accepts writes, except on the [Redis Cluster listener](redis-protocol.md#redis-cluster) and "
                 + "to StackExchange.Redis during a [switchover](../internals/protocol.md#switchover). "
-                + "The counts of `keyspace` are estimates during writes and shard moves, and `avg_ttl` is omitted if any key expires. "
+                + "The counts of `keyspace` are estimates during writes and shard moves, and absent while a member is far behind. "
+                + "`avg_ttl` is omitted if any key expires. "
                 + "A user with key prefixes receives no totals of the server.",
             Plan = RespInfo.Plan,
             RunsWhen = IsOutsideTransaction,
@@ -90,11 +91,11 @@ internal static class ServerCommands
                 "Returns the number of keys in the database, without locks and internal records, in constant time. For a user with "
                 + "key prefixes, reads and counts only the keys with those prefixes.",
             Atomicity =
-                "Above 4,096 keys, the count is approximate while the writes to the database never pause for 250 ms or a member "
-                + "catches up. An expired key can count until it is removed, about one second later.",
+                "Above 4,096 keys, the count is approximate while the writes to the database never pause for 250 ms. An "
+                + "expired key can count until it is removed, about one second later.",
             Differences =
-                "The command is not allowed inside a transaction. It reads all keys while shards move between cells, because the "
-                + "counters then include some keys twice.",
+                "The command is not allowed inside a transaction. It reads all keys while shards move between cells or a member "
+                + "is far behind, because the counters are then wrong.",
             Run = call => call.RunOnRangesAsync(CountKeysAsync),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
@@ -117,7 +118,7 @@ internal static class ServerCommands
             ranges.User.Prefixes.Count > 0
                 ? null
                 : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, read =>
-                    read.Databases?[call.Database] is not { IsCurrent: false, Keys: > MaxListedKeys }
+                    read.Databases?[call.Database] is { IsCurrent: true } or { Keys: <= MaxListedKeys }
                 );
         var size = totals is { HasDuplicates: false } ? totals.Databases?[call.Database] : null;
         var count = size is { IsCurrent: true } or { Keys: > MaxListedKeys }
