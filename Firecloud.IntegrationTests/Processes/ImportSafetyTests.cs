@@ -121,6 +121,32 @@ public sealed class ImportSafetyTests : IAsyncLifetime, IDisposable
     }
 
     [ConditionalFact(Needs.Redis)]
+    public async Task Export_does_not_delete_the_keys_that_the_cluster_has_lost_with_its_stores()
+    {
+        await using var server = await RealRedis.StartAsync();
+        await using var redis = await RespTestClient.ConnectAsync(server.Port);
+        var url = $"redis://127.0.0.1:{server.Port}";
+        await SendAsync(redis, "MSET blog:1 a blog:2 a");
+        await RunAsync(0, "import", url);
+        var id = await RunAsync(0, "cell", "id");
+        await _cluster.CrashAsync(0);
+        _cluster.StartNode(0, $"firecloud.cluster-id = \"{id.Trim()}\"");
+        await _cluster.UntilAsync(0, status => status.SuspensionReason is not null);
+        await RunAsync(0, "cell", "accept-loss", "0", "--only-cell");
+        await _cluster.UntilAsync(0, status => status is { Serving: true, SuspensionReason: null });
+        await RunAsync(0, "put", "blog:1", "a");
+        Assert.Equal(id, await RunAsync(0, "cell", "id"));
+
+        Assert.Contains(
+            "extra\tblog:2",
+            await RunAsync(3, "export", url, "--overwrite", "--delete-extra"),
+            StringComparison.Ordinal
+        );
+
+        Assert.Equal(["blog:1", "blog:2"], await GetKeysAsync(redis));
+    }
+
+    [ConditionalFact(Needs.Redis)]
     public async Task Export_keeps_the_keys_that_a_Redis_client_creates_after_the_comparison()
     {
         await using var server = await RealRedis.StartAsync();

@@ -267,12 +267,14 @@ internal static partial class MigrationCommands
                     IsSource = isExport,
                     KeepsExistingKeys = !policy.Overwrites,
                 };
-                var route = $"{policy.StepName} {cluster.ClusterId}";
+                // The lists end with the cluster's stores, because a key that it has lost would look like one that was deleted.
+                var origin = await cluster.FetchOriginAsync(client, stop);
+                var route = $"{policy.StepName} {origin}";
                 var copied = new CopiedKeys($"{route} {redis.Identity}", $"{route} {redis.Location}", Printer.PrintError);
                 // An export carries back the deletions of imported keys. An import never adopts the keys of an export, which may
                 // belong to other applications.
                 if (isExport)
-                    copied.Include($"import {cluster.ClusterId} {redis.Identity}");
+                    copied.Include($"import {origin} {redis.Identity}");
                 if (!policy.Follows)
                     return await transfer.RunAsync(isExport ? keys : redis, isExport ? redis : keys, cluster.Limits, copied);
                 var follow = new FollowCommand(session, redis, keys, copied, cluster, policy, IsJson(parsed), stop);
