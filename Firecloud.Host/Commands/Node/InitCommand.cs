@@ -91,7 +91,8 @@ internal static class InitCommand
             plan = CreatePlan(parseResult, root);
             if (Directory.CreateDirectory(root).EnumerateFileSystemInfos().Any())
                 throw new ConfigurationException(
-                    $"The directory {root} is not empty. Specify a different directory or delete its contents."
+                    $"The directory {root} is not empty. Specify a different one. The files of an earlier init can be "
+                        + "the only copy of a cluster's certificate authority and backup password, so do not delete them."
                 );
             isWriting = true;
             plan.Write(root);
