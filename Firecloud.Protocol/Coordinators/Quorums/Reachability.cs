@@ -78,7 +78,7 @@ internal sealed class Reachability(Configuration configuration, int self)
     /// Returns true if a request should be redirected to the shard's current or expected owner, which avoids dueling proposers. A
     /// request is redirected only to a responsive member that has a higher priority, unless this node is demoted.
     /// </summary>
-    /// <param name="highestBallot">The highest known ballot of the shard, whose holder is assumed to be the owner.</param>
+    /// <param name="highestBallot">The highest known log ballot, whose holder is assumed to be the owner.</param>
     /// <param name="request">The request to route.</param>
     public bool ShouldRedirect(Ballot highestBallot, Request request)
     {

@@ -7,7 +7,7 @@
 //      is written again under the new ballot (see LogSlot.OnLoaded).
 //   3. Advance, which CommitLog.Advance calls after each batch of inputs, waits until a quorum has promised those ballots.
 //      It then starts to replay the logged writes, and opens the shards.
-//   4. StepDown gives everything up. ShardOwner.ObserveBallot leads there when another coordinator has a higher log ballot.
+//   4. StepDown gives everything up, for example after a higher log ballot, a hand-over, a pause or the loss of the quorum.
 //
 // Each shard still has a ballot of its own, because a retried write can require a higher one. Raising it interrupts only the
 // writes of that shard, which then passes through steps 2 and 3 alone.
@@ -29,7 +29,7 @@ internal enum ShardState
     /// <summary>The coordinator waits for a quorum to confirm the log ballot, and for the log writes in flight.</summary>
     ConfirmingLog,
 
-    /// <summary>The replay of the logged writes starts in this turn, and continues after the shard has opened.</summary>
+    /// <summary>The replay of the logged writes starts in this turn. Later requests wait behind it at their keys.</summary>
     Replaying,
 
     /// <summary>The shard executes requests.</summary>
@@ -43,7 +43,7 @@ internal sealed class CellOwner(ProposerContext context, CommitLog log)
 {
     private readonly List<Opening> _openings = [];
 
-    /// <summary>Gets a value indicating whether this coordinator holds the log ballot.</summary>
+    /// <summary>Gets a value indicating whether this coordinator has taken a log ballot, which no quorum may know yet.</summary>
     public bool IsOwner => log.Owner.IsOwner;
 
     /// <summary>Gets the highest log ballot that this coordinator has seen. Its holder is assumed to be the owner.</summary>

@@ -113,7 +113,7 @@ internal sealed class AcceptCall(
 
 /// <summary>
 /// A quorum call that verifies that the owner's ballot is still current. One call serves all gets that arrived before it was
-/// sent.
+/// sent. The first call under a new ballot also makes the replicas promise it.
 /// </summary>
 internal sealed class ConfirmCall(ulong id, ShardOwner owner, Ballot ballot, long startedMs)
     : QuorumCall(id, owner.Shard, owner, startedMs)
