@@ -19,8 +19,8 @@ public sealed class SweepTests
             .Select(command => command is [['@', ..], var name, ..] ? name : command[0]);
         var supported = CommandTable.Supported.Where(spec => spec.AccessesKeys && spec.Group != "firecloud");
 
-        // FLUSHALL would remove the keys of the other rows, and does the work of FLUSHDB.
-        Assert.Equal(["FLUSHALL"], supported.Select(spec => spec.Name).Except(measured));
+        // DELIFEQ is a command of Valkey. The others do the work of EVAL_RO and FLUSHDB.
+        Assert.Equal(["DELIFEQ", "EVALSHA_RO", "FLUSHALL"], supported.Select(spec => spec.Name).Except(measured));
     }
 
     [Fact]

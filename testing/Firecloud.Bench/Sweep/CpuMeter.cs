@@ -11,7 +11,7 @@ internal sealed class CpuMeter(IReadOnlyList<ServerProcess> servers)
 
     private static readonly TimeSpan QuietWindow = TimeSpan.FromMilliseconds(200);
 
-    // The last known time of each compiler thread, or null for any other thread. The time of a thread that has exited still counts.
+    // The last known time of each compiler thread, or null for any other thread. A thread that has exited still counts.
     private readonly Dictionary<string, long?> _compilerNanos = [];
 
     public double ReadMicros()
