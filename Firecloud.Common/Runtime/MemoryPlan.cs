@@ -39,8 +39,10 @@ internal sealed class MemoryPlan
     public MemoryPlan(long availableBytes, bool isHeapLimited, bool isOnDisk)
     {
         TotalBytes = Math.Max(MinTotalBytes, isHeapLimited ? availableBytes / 3 * 4 : availableBytes);
-        // The runtime needs less in a small container, where the kernel evicts rarely used pages of code.
-        RuntimeBytes = Math.Min(160 * MiB, (56 * MiB) + ((TotalBytes - MinTotalBytes) / 8 * 3));
+        // The runtime needs less in a small container, where the kernel evicts rarely used pages of code. RocksDB adds its
+        // own code, and the buffers in which it copies large values.
+        var extraBytes = (TotalBytes - MinTotalBytes) / 16 * (isOnDisk ? 9 : 6);
+        RuntimeBytes = Math.Min((isOnDisk ? 199 : 160) * MiB, (56 * MiB) + extraBytes);
         BlockCacheBytes = Math.Max(8 * MiB, (availableBytes - (192 * MiB)) / 8);
         WriteBufferBytes = Math.Clamp(availableBytes / 48, MiB, 32 * MiB);
         RecordBytes = Math.Max(16 * MiB, (availableBytes / 2) - (48 * MiB));
