@@ -1,4 +1,4 @@
-// Messages with which a node reads one cell's part of a range (see "Range reads and backups" in docs/internals/cells.md). They
+// Messages with which a node reads one cell's part of a range (see "Range reads" in docs/internals/cells.md). They
 // require the members' secret, carry no cluster ID and are accepted in any epoch.
 using Firecloud.Protocol.Model;
 

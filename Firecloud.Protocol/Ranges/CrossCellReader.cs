@@ -1,4 +1,4 @@
-// Serves the range reads that the local cell cannot complete alone (see "Range reads and backups" in docs/internals/cells.md).
+// Serves the range reads that the local cell cannot complete alone (see "Range reads" in docs/internals/cells.md).
 // The class performs no I/O. It is hosted together with the node's RangeReader.
 //
 // An attempt asks every cell that has data according to the newest known map. The map is only a hint, because each response

@@ -195,7 +195,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <summary>Returns the replicas' counts of the keys of all users.</summary>
     /// <param name="timeoutMs">The maximum time to wait for a quorum of each cell, in milliseconds.</param>
     /// <param name="isSufficient">
-    /// Returns false to repeat the read, which goes on for a short time. Under continuous writes, the replicas may never agree.
+    /// Returns false to repeat the read, which continues for a short time. Under continuous writes, the replicas may never agree.
     /// </param>
     /// <exception cref="RangeRefusedException">A cell did not respond.</exception>
     public async Task<RangeStatistics> CountAllAsync(int timeoutMs, Predicate<RangeStatistics> isSufficient)

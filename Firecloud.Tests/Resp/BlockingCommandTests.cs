@@ -140,11 +140,7 @@ public sealed class BlockingCommandTests(ScriptServerFixture fixture) : IClassFi
     [InlineData("BLPOP @ 0", "RPUSH @ a", """["@", "a"]""")]
     [InlineData("BZPOPMIN @ 0", "ZADD @ 1 a", """["@", "a", "1"]""")]
     [InlineData("XREAD BLOCK 0 STREAMS @ $", "XADD @ 1 f v", """[["@", [["1-0", ["f", "v"]]]]]""")]
-    public async Task Blocking_command_beyond_the_watch_limit_wakes_while_the_clock_stands_still(
-        string command,
-        string add,
-        string expected
-    )
+    public async Task Blocking_command_beyond_the_watch_limit_wakes_without_polling(string command, string add, string expected)
     {
         await BlockAsync($"BLPOP {string.Join(' ', Enumerable.Range(0, WaitQueues.MaxWatchedKeys).Select(i => $"@{i}"))} 0");
         var client = await BlockAsync(command);
