@@ -225,6 +225,18 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
         Fail(OperationResult.Refused(RefusalCode.BadRequest, _violation));
     }
 
+    /// <summary>Plans the command and waits for its operations, for a handler that acts on their results.</summary>
+    public async Task PlanAndRunAsync()
+    {
+        Plan();
+        Client.Batch.Add(this);
+        await Client.Batch.RunAsync();
+    }
+
+    /// <inheritdoc cref="GroupExecutor.RemoveAttachedKeysAsync"/>
+    public Task<OperationResult?> RemoveAttachedKeysAsync(byte[] lockName) =>
+        Server.Groups.RemoveAttachedKeysAsync(ToKey(lockName).Bytes, Account.Flow);
+
     /// <summary>Evaluates one of the command's operations. The caller must charge the processor time to the client.</summary>
     /// <param name="request">The request, which receives the result.</param>
     /// <param name="workspace">The transaction's local copy of the keys.</param>

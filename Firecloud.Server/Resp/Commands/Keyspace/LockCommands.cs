@@ -67,12 +67,10 @@ internal static class LockCommands
 
     private static async Task<ResponseWriter> AcquireAsync(CommandCall call)
     {
-        call.Plan();
-        call.Client.Batch.Add(call);
-        await call.Client.Batch.RunAsync();
+        await call.PlanAndRunAsync();
         if (call.FirstRequest is not { Applied: true })
             return call.Response;
-        if (await call.Server.Groups.RemoveAttachedKeysAsync(call.ToKey(call[1]).Bytes, call.Account.Flow) is { } failure)
+        if (await call.RemoveAttachedKeysAsync(call[1]) is { } failure)
         {
             var reason = $"The lock was acquired, but the keys of its previous holder may remain ({failure.Reason}).";
             call.Fail(new OperationResult(ResultKind.Unknown) { Message = $"{reason} Unlock it, and try again." });
