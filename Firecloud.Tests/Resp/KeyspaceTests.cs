@@ -28,13 +28,15 @@ public sealed class KeyspaceTests
         }
     }
 
-    [Fact]
-    public async Task DBSIZE_uses_the_highest_count_instead_of_listing_the_keys_if_the_replicas_disagree()
+    [Theory]
+    [InlineData(1, 1)]
+    [InlineData(4096, 4097)]
+    public async Task DBSIZE_lists_few_keys_but_uses_the_highest_count_of_many_if_the_replicas_disagree(int kept, int expected)
     {
         const string NoRepair = "firecloud.advanced.anti-entropy-interval = 1 h";
         await using var cluster = await InProcessCluster.StartWithRespAsync("", NoRepair, [1, 1]);
         await using var client = await cluster.ConnectAsync(0);
-        await client.ExecuteAsync("SET", "kept", "v");
+        await client.PipelineAsync([.. Enumerable.Range(0, kept).Select(string[] (i) => ["SET", $"kept{i}", "v"])]);
         await client.ExecuteAsync("SET", "deleted", "v");
         var (key, tombstone) = (new Key("deleted"), Make.BlindWriteRecord(Make.Version(Ballot.MaxRound / 4, 1, node: 1), null));
         var shard = key.Shard(cluster.Node(1).Configuration.Shards);
@@ -45,9 +47,9 @@ public sealed class KeyspaceTests
         cluster.System(1).ActorSelection("/user/firecloud/replica").Tell(request);
         await cluster.UntilAsync(1, status => status.Counters["tombstones"] > 0);
 
-        Assert.Equal(":2", await client.ExecuteAsync("DBSIZE"));
+        Assert.Equal($":{expected}", await client.ExecuteAsync("DBSIZE"));
         Assert.Equal("nil", await client.ExecuteAsync("GET", "deleted"));
-        Assert.Equal(":1", await client.ExecuteAsync("DBSIZE"));
+        Assert.Equal($":{kept}", await client.ExecuteAsync("DBSIZE"));
     }
 
     [Fact]
