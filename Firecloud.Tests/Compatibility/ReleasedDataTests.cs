@@ -3,6 +3,7 @@
 //   spare          the data directory and the assignment of a member that joined later, with the rows that a single node lacks
 //   keys.*         a backup and an export of the node
 // The versions whose storage format is not supported have only the backup and the export.
+// To record a new table or field before its release, run these tests with FIRECLOUD_FIXTURE=unreleased.
 using System.Reflection;
 using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Spare;
@@ -137,6 +138,10 @@ public sealed class ReleasedDataTests : IDisposable
         Assert.Equal(Members.Members, store.Configuration!.Configuration.Members);
         Assert.Equal((8u, 0xabcUL), (store.Configuration.Revision, store.Configuration.Configuration.Placement.Map.ClusterId));
         Assert.Equal((new Key("dropped"), 1L), Assert.Single(store.GetGarbage([])));
+        Assert.Equal(
+            store.GetRange(DatabaseKeys.Interval, false, int.MaxValue).Count(),
+            store.Databases.Divide(store.Totals)[3].Keys
+        );
         Assert.Equal(Members.Members[1], Assignment.Decode(File.ReadAllBytes(AssignmentFile)).Address);
     }
 
@@ -218,8 +223,11 @@ public sealed class ReleasedDataTests : IDisposable
         Copy(_work.Path, copy.Path);
         await using var node = await SampleData.StartAsync(copy.Path);
         await node.VerifyAsync();
-        if (StableSurfaceTests.IsRelease && !GetVersions().Contains(NodeContext.ProgramVersion))
-            Copy(_work.Path, Path.Combine(Fixtures, NodeContext.ProgramVersion));
+        var name = StableSurfaceTests.IsRelease
+            ? NodeContext.ProgramVersion
+            : Environment.GetEnvironmentVariable("FIRECLOUD_FIXTURE");
+        if (name is not null && !GetVersions().Contains(name))
+            Copy(_work.Path, Path.Combine(Fixtures, name));
     }
 
     private static IEnumerable<string> GetVersions() => new DirectoryInfo(Fixtures).GetDirectories().Select(d => d.Name);
@@ -299,6 +307,7 @@ public sealed class ReleasedDataTests : IDisposable
         store.Configuration = new ConfigurationRecord(Members.WithPlacement(placement)) { Revision = 8 };
         Write(store, new Key("tree:list"), rootWithoutPages);
         Write(store, PageKeys.Create(new Key("dropped"), 1, 1), StoreFixture.Value(9, "page"));
+        Write(store, new Key(DatabaseKeys.ToKey(3, Make.Bytes("cached"))), StoreFixture.Value(10, "a"));
         await store.SyncAsync();
         await File.WriteAllBytesAsync(AssignmentFile, new Assignment(placement, Slot: 1).Encode());
     }
