@@ -73,6 +73,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>True if a script has called the command. The script's limits then apply to the response size.</summary>
     public bool IsInScript { get; init; }
 
+    /// <summary>True if the command is neither called by a script nor queued after MULTI.</summary>
+    public bool IsOutsideTransaction => !IsInScript && Session.Transaction is null;
+
     /// <summary>True if the command processes so many elements that it is expected to take milliseconds.</summary>
     public bool IsLong { get; set; }
 

@@ -58,7 +58,7 @@ internal static class BlockingCommands
             Differences =
                 "Waiters are ordered for each node and user. See [Blocking commands](redis-protocol.md#blocking-commands).",
             Plan = call => ParseTimeout(call, out _) is { } error ? Responses.Fail(error) : pop(call),
-            RunsWhen = call => call.Session.Transaction is null && !call.IsInScript,
+            RunsWhen = call => call.IsOutsideTransaction,
             Run = call =>
                 ParseTimeout(call, out var timeout) is { } error
                     ? Task.FromResult(Responses.Fail(error))

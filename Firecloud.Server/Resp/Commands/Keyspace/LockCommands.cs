@@ -28,7 +28,7 @@ internal static class LockCommands
         ) with
         {
             Run = AcquireAsync,
-            RunsWhen = call => call.Session.Transaction is null && !call.IsInScript,
+            RunsWhen = call => call.IsOutsideTransaction,
         },
         CreateSpec(
             "FIRECLOUD.RENEW",

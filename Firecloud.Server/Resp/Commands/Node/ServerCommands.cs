@@ -49,7 +49,7 @@ internal static class ServerCommands
                 + "`avg_ttl` is omitted if any key expires. "
                 + "A user with key prefixes receives no totals of the server.",
             Plan = RespInfo.Plan,
-            RunsWhen = IsOutsideTransaction,
+            RunsWhen = call => call.IsOutsideTransaction,
             Run = call => call.RunOnRangesAsync(RespInfo.RunAsync),
         },
         new("CONFIG", -2, CommandFlags.None)
@@ -81,7 +81,7 @@ internal static class ServerCommands
             Summary = "Returns the cluster time as a Unix timestamp in seconds, plus microseconds.",
             Plan = call => writer => WriteTime(writer, call.Server.Node.ClusterNow),
             // Avoid batching where possible, because a batch would read the clock only after its later commands have run.
-            RunsWhen = IsOutsideTransaction,
+            RunsWhen = call => call.IsOutsideTransaction,
             Run = call => Task.FromResult(call.Spec.Plan!(call)),
         },
         new("DBSIZE", 1, CommandFlags.ReadOnly)
@@ -126,8 +126,6 @@ internal static class ServerCommands
             : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, RangeExtent.Large)).Count;
         return writer => writer.Integer(count);
     }
-
-    private static bool IsOutsideTransaction(CommandCall call) => !call.IsInScript && call.Session.Transaction is null;
 
     private static ResponseWriter Config(CommandCall call)
     {

@@ -90,7 +90,7 @@ internal sealed class StreamRead(StreamReadOptions options)
                 "A call whose entries exceed [64 MiB](redis-protocol.md#collections) is refused, so read a larger backlog with COUNT. See [Blocking commands](redis-protocol.md#blocking-commands)."
                 + differences,
             Plan = call => new StreamRead(new(call)).Plan(call),
-            RunsWhen = call => call.Session.Transaction is null && !call.IsInScript && new StreamReadOptions(call).MayBlock,
+            RunsWhen = call => call.IsOutsideTransaction && new StreamReadOptions(call).MayBlock,
             Run = call => new BlockingStreamRead(call, new(call)).RunAsync(),
         };
 
