@@ -12,8 +12,6 @@ using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 using Firecloud.Host.Startup;
 
-if (args is [ServeCommand.Name or DevCommand.Name, ..])
-    NativeAllocator.Configure();
 StandardOutput.UseUtf8OnWindows();
 var root = CommandTree.Create();
 ParseResult parsed;
@@ -34,6 +32,8 @@ if (PrefixWildcards.GetWarning(parsed) is { } prefixWarning)
 // a missing key. Its signal handler would end the process 2 s after a signal.
 var invocation = new InvocationConfiguration { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null };
 var isNode = parsed.CommandResult.Command.Name is ServeCommand.Name or DevCommand.Name;
+if (isNode)
+    NativeAllocator.Configure();
 
 // Restrict the umask for every command except lock. The lock command creates no files, and the program that it runs must inherit
 // the caller's umask.
