@@ -48,10 +48,10 @@ internal sealed class GarbageCompactor(RocksDirectory directory, RocksDb db, Roc
     public long MinGarbageBytes => options.WriteBufferBytes / 2;
 
     /// <summary>Counts the records that a synced batch has replaced. Any thread may call this method.</summary>
-    public void OnSynced(RocksChanges changes)
+    public void OnSynced(RocksChanges changes, long keptBytes)
     {
-        Interlocked.Add(ref _replacedBytes, changes.GarbageBytes);
-        Interlocked.Add(ref _replacedBlobBytes, changes.BlobGarbageBytes);
+        Interlocked.Add(ref _replacedBytes, changes.GarbageBytes - keptBytes);
+        Interlocked.Add(ref _replacedBlobBytes, changes.BlobGarbageBytes - keptBytes);
     }
 
     /// <summary>Starts a compaction if one is due.</summary>

@@ -149,8 +149,12 @@ internal sealed class MemoryRecordStore : IOpenStore
         At(shard, leaf)?.GetKeys(after, maxCount) ?? [];
 
     /// <inheritdoc/>
-    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount) =>
-        _index.Enumerate(interval, isReverse).Take(maxCount).Select(key => (key, Get(key.Shard(_promised.Length), key)));
+    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(
+        KeyInterval interval,
+        bool isReverse,
+        int maxCount,
+        RecordParts parts = RecordParts.All
+    ) => _index.Enumerate(interval, isReverse).Take(maxCount).Select(key => (key, Get(key.Shard(_promised.Length), key)));
 
     /// <inheritdoc/>
     public IStoreSnapshot CreateSnapshot()

@@ -48,13 +48,13 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
     }
 
     /// <summary>Writes the row of a key in the Record table, or deletes the row if the record does not exist.</summary>
-    public void WriteRecord(Key key, in StoredRecord stored)
+    public void WriteRecord(Key key, in StoredRecord stored, SeparateValue? value)
     {
         var rowKey = BeginEntry(1 + key.Length);
         rowKey[0] = (byte)RocksTable.Record;
         key.Span.CopyTo(rowKey[1..]);
         if (stored.Record.Exists)
-            RecordCodec.Write(_value, stored);
+            RecordRow.Write(_value, stored, value);
         EndEntry(stored.Record.Exists);
     }
 
@@ -76,6 +76,15 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
     /// Adds an entry with a checksum. This method allocates memory, so it is intended for rarely written entries.
     /// </summary>
     public void Put(byte[] key, ByteWriter payload) => Batch.Put(key, RocksLayout.AddChecksum(key, payload));
+
+    /// <summary>Adds an entry whose checksum is already known.</summary>
+    public void Put(byte[] key, ulong checksum, ReadOnlySpan<byte> payload)
+    {
+        _value.Reset();
+        _value.WriteFixed64(checksum);
+        _value.WriteRaw(payload);
+        Batch.Put(key.AsSpan(), _value.WrittenSpan);
+    }
 
     public void Delete(byte[] key) => Batch.Delete(key);
 

@@ -30,6 +30,9 @@ internal sealed class RocksChanges
     /// <param name="HadRecord">True if the key had a record before these changes.</param>
     public readonly record struct Entry(int Shard, StoredRecord Stored, bool WasTombstone, long PreviousExpiry, bool HadRecord)
     {
+        /// <summary>Gets a value indicating whether the value before these changes may have rows in the Value table.</summary>
+        public bool MayHaveChunks { get; init; }
+
         /// <summary>Gets a value indicating whether the key's row in the Index table must be added or deleted.</summary>
         public bool ChangesIndex => HadRecord != Stored.Record.Exists;
     }
@@ -145,7 +148,8 @@ internal sealed class RocksChanges
     }
 
     /// <summary>Adds all changes except the Merkle tree leaves to a write batch.</summary>
-    public void WriteTo(RocksBatch batch)
+    /// <returns>The size of the chunks that the new values share with the replaced ones, which are no garbage.</returns>
+    public long WriteTo(RocksBatch batch, RocksValues values)
     {
         if (Header is { } header)
             batch.Put(RocksLayout.KeyOf(RocksTable.Header), RocksLayout.Header(header));
@@ -172,10 +176,12 @@ internal sealed class RocksChanges
             batch.Put(RocksLayout.KeyOf(RocksTable.PurgeWatermark, shard), RocksLayout.Version(batch.Members, version));
         // Write all records before the rows of other tables, because RocksDB inserts a row into the write buffer without a search
         // if it directly follows the previous row.
+        var keptBytes = 0L;
         foreach (var (key, entry) in Records)
-            batch.WriteRecord(key, entry.Stored);
+            batch.WriteRecord(key, entry.Stored, values.Write(batch, key, entry, ref keptBytes));
         foreach (var (key, entry) in Records)
             WriteSecondaryRows(batch, key, entry);
+        return keptBytes;
     }
 
     private static void WriteSecondaryRows(RocksBatch batch, Key key, in Entry entry)

@@ -7,6 +7,7 @@ using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
+using Firecloud.Storage.Records;
 using RocksDbSharp;
 
 namespace Firecloud.Storage;
@@ -49,6 +50,7 @@ internal sealed class RocksDirectory : IDisposable
             var tuning = RocksTuning.CreateOptions(options, createIfMissing: !isReadOnly && syncMarker is { Number: 0 });
             _db = isReadOnly ? RocksDb.OpenReadOnly(tuning, _directory, false) : RocksDb.Open(tuning, _directory);
             Keys = new RocksKeyOrder(this, _db, options);
+            Values = new RocksValues(this, _db, options.Shards);
             Blobs = new BlobCollector(this, _db);
             Compactor = new GarbageCompactor(this, _db, options);
             _syncMarker = RequireSyncMarker(syncMarker);
@@ -56,6 +58,9 @@ internal sealed class RocksDirectory : IDisposable
             ThrowIfTruncated();
             if (isReadOnly)
                 return;
+            // Opening the database has changed nothing that an earlier version cannot read, and the directory is now known to
+            // belong to this member.
+            StoreFormat.Mark(_directory);
             Space = new DiskSpace(_directory, options.ReserveBytes, _writeBufferBytes, options.ParallelCompactionBytes);
             if (_syncMarker.Number < LastSyncedBatch)
                 // Update the last synced batch in the marker file, because opening the database has made all batches replayed
@@ -119,6 +124,8 @@ internal sealed class RocksDirectory : IDisposable
 
     public RocksKeyOrder Keys { get; }
 
+    public RocksValues Values { get; }
+
     public BlobCollector Blobs { get; }
 
     public GarbageCompactor Compactor { get; }
@@ -154,7 +161,7 @@ internal sealed class RocksDirectory : IDisposable
     public void Write(RocksChanges changes)
     {
         _batch.Clear();
-        changes.WriteTo(_batch);
+        var keptBytes = changes.WriteTo(_batch, Values);
         Leaves.WriteChanges(changes.Leaves, _batch);
         _batch.Put(RocksLayout.KeyOf(RocksTable.Batch), RocksLayout.Batch(LastSyncedBatch + 1));
         var size = _batch.Size;
@@ -166,8 +173,8 @@ internal sealed class RocksDirectory : IDisposable
                 changes.AddCreatedOrRemovedKeys(_trackedKeys);
         }
         _syncMarker.Write(++LastSyncedBatch);
-        Compactor.OnSynced(changes);
-        FlushIfMuchGarbage(size, changes.GarbageBytes);
+        Compactor.OnSynced(changes, keptBytes);
+        FlushIfMuchGarbage(size, changes.GarbageBytes - keptBytes);
     }
 
     /// <inheritdoc cref="SyncMarker.ProbeDisk"/>
@@ -280,6 +287,13 @@ internal sealed class RocksDirectory : IDisposable
         }
     }
 
+    /// <summary>Reads the Record row of a key, or returns null if the key has none.</summary>
+    public RecordRow? ReadRow(Key key, int shards) =>
+        Read(RocksLayout.RecordKey(key.Span), Votes.MaxMembers, shards, RecordRow.GetReader(RecordParts.All))
+            is { Stored.Record: not null } row
+            ? row
+            : null;
+
     /// <summary>Loads a record into the block cache. Any thread may call this method.</summary>
     public void Prefetch(Key key)
     {
@@ -379,14 +393,15 @@ internal sealed class RocksDirectory : IDisposable
     public void ThrowIfTruncated(Iterator iterator, byte[] prefix) =>
         RocksErrors.ThrowIfTruncated(iterator, () => $"{DescribeRow(prefix)} or a later row");
 
-    private string DescribeRow(ReadOnlySpan<byte> key)
+    /// <summary>Returns the name of a row for an error message.</summary>
+    public string DescribeRow(ReadOnlySpan<byte> key)
     {
         if (key.Length == 0)
             return $"The first row in {_directory}";
         var table = (RocksTable)key[0];
         if (table == RocksTable.Expiry)
             return $"{table} {Convert.ToHexString(key)} in {_directory}";
-        var hasShard = table is not (RocksTable.Record or RocksTable.Garbage or RocksTable.MissingPages);
+        var hasShard = table is not (RocksTable.Record or RocksTable.Value or RocksTable.Garbage or RocksTable.MissingPages);
         var shard = hasShard && key.Length >= 5 ? $" of shard {RocksLayout.ShardOf(key)}" : "";
         var name = key[Math.Min(key.Length, hasShard ? RocksLayout.PrefixLength : 1)..];
         return name.IsEmpty

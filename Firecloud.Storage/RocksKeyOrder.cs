@@ -73,11 +73,13 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
     /// <summary>Enumerates the records of an interval. Only one enumeration may be in progress at a time.</summary>
     /// <param name="interval">The keys to return.</param>
     /// <param name="isReverse">True to enumerate in descending order.</param>
+    /// <param name="parts">The parts of each record that the caller needs.</param>
     /// <param name="syncing">The changes of the latest sync, which may be missing from the database.</param>
     /// <param name="pending">The changes since the latest sync started.</param>
     public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(
         KeyInterval interval,
         bool isReverse,
+        RecordParts parts,
         RocksChanges syncing,
         RocksChanges pending
     )
@@ -87,7 +89,9 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         changes.EnqueueRange(
             RocksChanges.Combine(syncing, pending, key => interval.Contains(key.Span)).Select(c => (c.Stored, c.Key))
         );
-        return changes.Count == 0 ? ReadRecords(interval, isReverse) : Overlay(ReadRecords(interval, isReverse), changes);
+        // The sync in progress may be replacing a value row. The overlay then has the key, so its value is not needed.
+        var records = ReadRecords(interval, isReverse, parts, key => RocksChanges.IsSynced(syncing, pending, key));
+        return changes.Count == 0 ? records : Overlay(records, changes);
     }
 
     private static IEnumerable<(Key Key, StoredRecord Stored)> Overlay(
@@ -174,9 +178,12 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
     private IEnumerable<(Key Key, StoredRecord Stored)> ReadRecords(
         KeyInterval interval,
         bool isReverse,
+        RecordParts parts,
+        Func<Key, bool> isCurrent,
         ReadOptions? atSnapshot = null
     )
     {
+        var read = RecordRow.GetReader(parts);
         var count = 0L;
         for (var rest = interval; rest is { IsEmpty: false }; )
         {
@@ -185,10 +192,12 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
             while (rest is null && iterator.Valid())
             {
                 var rowKey = iterator.GetKeySpan();
-                var stored = directory.Parse(rowKey, iterator.GetValueSpan(), Votes.MaxMembers, options.Shards, RecordCodec.Read);
+                var row = directory.Parse(rowKey, iterator.GetValueSpan(), Votes.MaxMembers, options.Shards, read);
+                var key = new Key(rowKey[1..].ToArray());
                 if (++count == MinLongRangeRecords)
-                    rest = interval.After(rowKey[1..], isReverse);
-                yield return (new Key(rowKey[1..].ToArray()), stored);
+                    rest = interval.After(key.Span, isReverse);
+                var needsValue = row.Value is not null && parts != RecordParts.Header && isCurrent(key);
+                yield return (key, needsValue ? directory.Values.Load(key, row, atSnapshot) : row.Stored);
                 if (isReverse)
                     iterator.Prev();
                 else
@@ -229,7 +238,11 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         {
             ObjectDisposedException.ThrowIf(IsDisposed, this);
             var changes = unsynced.Where(c => interval.Contains(c.Key.Span)).Select(c => (c.Stored, c.Key));
-            return Overlay(keys.ReadRecords(interval, isReverse: false, _options), new(changes, Key.ByBytes)).Take(maxCount);
+            return Overlay(
+                    keys.ReadRecords(interval, isReverse: false, RecordParts.All, _ => true, _options),
+                    new(changes, Key.ByBytes)
+                )
+                .Take(maxCount);
         }
 
         public void Dispose()

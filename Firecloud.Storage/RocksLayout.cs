@@ -3,7 +3,7 @@
 //
 // A key starts with the table (1 byte). Rows that belong to a shard continue with the shard (4 bytes, big-endian), the leaf (1
 // byte) and the user key. In the Expiry table, the shard is preceded by the time (8 bytes, big-endian, with the sign bit
-// inverted). In the Record, Garbage and MissingPages tables, the user key directly follows the table.
+// inverted). In the Record, Value, Garbage and MissingPages tables, the user key directly follows the table.
 //
 // A value is a 64-bit XXH3 checksum (8 bytes, little-endian) followed by the payload, which uses the primitives in
 // docs/internals/wire-format.md. The checksum is seeded with the hash of the key, so that a value found under the wrong key fails
@@ -18,10 +18,11 @@ namespace Firecloud.Storage;
 
 internal enum RocksTable : byte
 {
-    // Maps a key to the stored record, as encoded by RecordCodec. This table must sort first, because every flushed SST file also
+    // Maps a key to the stored record, as encoded by RecordRow. This table must sort first, because every flushed SST file also
     // contains rows of other tables. If one of those sorted earlier, each new file would overlap all older records even when keys
     // are written in ascending order, and compactions would keep rewriting those records.
     Record = (byte)'A',
+    Value = (byte)'B', // Maps a key and an index to a chunk of a value that is too large for its Record row.
     Header = (byte)'H', // Holds the format, member index, shard count, votes and store identity.
     Batch = (byte)'N', // Holds the number of the last batch, starting at 1.
     CrashVector = (byte)'L', // Holds each member's incarnation number, which increases when it recovers from data loss.
@@ -47,8 +48,11 @@ internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOn
 
 internal static class RocksLayout
 {
-    /// <summary>The version number of the storage format. A data directory with a different version cannot be opened.</summary>
-    public const ulong Format = 13;
+    /// <summary>The version number of the storage format that this program writes.</summary>
+    public const ulong Format = 14;
+
+    /// <summary>The oldest format that can be opened. All its rows are valid in the current format.</summary>
+    public const ulong MinFormat = 13;
 
     public const int PrefixLength = 6;
     public const int ExpiryPrefixLength = 14;
@@ -87,6 +91,13 @@ internal static class RocksLayout
     }
 
     public static byte[] RecordKey(ReadOnlySpan<byte> key) => [(byte)RocksTable.Record, .. key];
+
+    public static byte[] ValueKey(ReadOnlySpan<byte> key, int chunk)
+    {
+        byte[] rowKey = [(byte)RocksTable.Value, .. key, .. stackalloc byte[sizeof(int)]];
+        BinaryPrimitives.WriteInt32BigEndian(rowKey.AsSpan(^sizeof(int)), chunk);
+        return rowKey;
+    }
 
     /// <summary>
     /// Builds the key of the row that counts a collection's surplus B-tree pages if the sign is positive, or its missing pages
@@ -182,7 +193,7 @@ internal static class RocksLayout
     {
         var reader = new ByteReader(payload, 0, 0);
         var format = reader.ReadVarint();
-        if (format != Format)
+        if (format is < MinFormat or > Format)
             return new RocksHeader(format, 0, 0, [], new StoreIdentity(0));
         var member = reader.ReadInt32();
         var shards = reader.ReadInt32();

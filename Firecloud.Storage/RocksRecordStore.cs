@@ -85,6 +85,8 @@ internal sealed class RocksRecordStore : IOpenStore
                         : $"started with the empty data directory {_directoryPath}"
                 );
             _crashVector = Load();
+            if (_header.Format != RocksLayout.Format)
+                _pending.Header = _header = _header with { Format = RocksLayout.Format };
             _syncThread = new SyncThread();
             _prefetcher = new RecordPrefetcher(_directory.Prefetch);
         }
@@ -205,23 +207,25 @@ internal sealed class RocksRecordStore : IOpenStore
     {
         if (EnsureUsable(_cache).TryGet(key, out var stored))
             return stored;
-        if (_pending.Records.TryGetValue(key, out var entry) || _syncing.Records.TryGetValue(key, out entry))
-            return entry.Stored;
-        var startedAt = Stopwatch.GetTimestamp();
-        stored = _directory.Read(RocksLayout.RecordKey(key.Span), _members, _shards, RecordCodec.Read);
-        _prefetcher.OnRead(Stopwatch.GetElapsedTime(startedAt));
-        if (stored.Record is null)
-            stored = StoredRecord.None;
-        RecordsRead++;
-        LargeValues.Set(key, stored.Record.Value?.Length ?? 0);
-        _cache.Set(key, stored);
-        return stored;
+        return FindUnsynced(key) ?? Cache(key, ReadRow(key) is { } row ? _directory.Values.Load(key, row) : StoredRecord.None);
     }
 
     /// <inheritdoc/>
     /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
-    public RecordMetadata GetMetadata(int shard, Key key) =>
-        EnsureUsable(_cache).TryGetMetadata(key, out var metadata) ? metadata : RecordMetadata.From(key, Get(shard, key));
+    public RecordMetadata GetMetadata(int shard, Key key)
+    {
+        if (EnsureUsable(_cache).TryGetMetadata(key, out var metadata))
+            return metadata;
+        if (FindUnsynced(key) is { } unsynced)
+            return RecordMetadata.From(key, unsynced);
+        var row = ReadRow(key);
+        if (row is not { Value: { } value } header)
+            return RecordMetadata.From(key, Cache(key, row?.Stored ?? StoredRecord.None));
+        metadata = header.GetMetadata(key);
+        LargeValues.Set(key, value.Length);
+        _cache.SetMetadata(key, metadata);
+        return metadata;
+    }
 
     /// <inheritdoc/>
     public void Prefetch(IReadOnlyList<ReplicaItem> items)
@@ -276,12 +280,17 @@ internal sealed class RocksRecordStore : IOpenStore
 
     /// <inheritdoc/>
     /// <remarks>The records are not added to the cache, so that a long scan does not evict frequently used records.</remarks>
-    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount)
+    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(
+        KeyInterval interval,
+        bool isReverse,
+        int maxCount,
+        RecordParts parts = RecordParts.All
+    )
     {
         var keys = EnsureUsable(_directory).Keys;
         return (isReverse ? Read(interval) : _emptyIntervals.Read(interval, Read)).Take(maxCount);
 
-        IEnumerable<(Key, StoredRecord)> Read(KeyInterval rest) => keys.GetRange(rest, isReverse, Syncing, _pending);
+        IEnumerable<(Key, StoredRecord)> Read(KeyInterval rest) => keys.GetRange(rest, isReverse, parts, Syncing, _pending);
     }
 
     /// <inheritdoc/>
@@ -485,6 +494,25 @@ internal sealed class RocksRecordStore : IOpenStore
         }
     }
 
+    private StoredRecord? FindUnsynced(Key key) =>
+        _pending.Records.TryGetValue(key, out var entry) || _syncing.Records.TryGetValue(key, out entry) ? entry.Stored : null;
+
+    private RecordRow? ReadRow(Key key)
+    {
+        var startedAt = Stopwatch.GetTimestamp();
+        var row = _directory.ReadRow(key, _shards);
+        _prefetcher.OnRead(Stopwatch.GetElapsedTime(startedAt));
+        RecordsRead++;
+        return row;
+    }
+
+    private StoredRecord Cache(Key key, in StoredRecord stored)
+    {
+        LargeValues.Set(key, stored.Record.Value?.Length ?? 0);
+        _cache.Set(key, stored);
+        return stored;
+    }
+
     private RecordMetadata ApplyChange(int shard, Key key, in RecordMetadata before, in StoredRecord after)
     {
         Invariant.That(after.Record.Version.Ballot <= EnsureUsable(_promised)[shard]);
@@ -511,7 +539,10 @@ internal sealed class RocksRecordStore : IOpenStore
                 Stored = after,
                 WasTombstone = wasTombstone,
             }
-            : new RocksChanges.Entry(shard, after, wasTombstone, before.Expires, before.Exists);
+            : new RocksChanges.Entry(shard, after, wasTombstone, before.Expires, before.Exists)
+            {
+                MayHaveChunks = SeparateValue.IsNeeded(key, before.ValueBytes),
+            };
         _expiry.OnReplaced(key, before.Expires, metadata.Expires);
         _pending.Leaves[leafIndex] = new LeafState(_trees[shard][key.Leaf], _keyCountByLeaf[leafIndex]);
         _pending.RecordBytes += hasPendingEntry

@@ -12,6 +12,7 @@ using System.Diagnostics;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Storage.Records;
 using RocksDbSharp;
 
 namespace Firecloud.Storage;
@@ -128,8 +129,9 @@ internal sealed class RocksScrub(
         var key = new Key(rowKey[(isRecord ? 1 : RocksLayout.PrefixLength)..].ToArray());
         // Record the sizes of large values for the request scheduler. After a restart, the scrub usually reads a value before any
         // client does.
-        if (value.Length >= LargeValueSizes.MinBytes)
-            largeValues.Set(key, value.Length);
+        var valueBytes = value.Length + RecordRow.GetSeparateBytes(value[RocksLayout.ChecksumLength..]);
+        if (valueBytes >= LargeValueSizes.MinBytes)
+            largeValues.Set(key, valueBytes);
         var leafIndex = GetLeafIndex(key);
         // Skip an index row that is stored under the wrong leaf, so that it cannot hide the absence of the correct row.
         if (isRecord || RocksLayout.ShardOf(rowKey) * MerkleTree.LeafCount + rowKey[RocksLayout.PrefixLength - 1] == leafIndex)

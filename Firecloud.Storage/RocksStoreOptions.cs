@@ -94,7 +94,7 @@ internal sealed record RocksStoreOptions
     internal TimeSpan SlowSeek { get; init; } = TimeSpan.FromMilliseconds(1);
 
     /// <summary>Gets the size of the <see cref="RecordCache"/>, in bytes. It is allocated at startup.</summary>
-    internal int RecordCacheBytes => (int)Math.Clamp(BlockCacheBytes / 256, Math.Min(BlockCacheBytes / 8, 8 << 20), 128 << 20);
+    internal int RecordCacheBytes => (int)Math.Clamp(BlockCacheBytes / 32, Math.Min(BlockCacheBytes / 8, 8 << 20), 128 << 20);
 
     /// <summary>Gets the maximum number of rows that <see cref="RocksExpiryIndex"/> keeps in memory.</summary>
     internal int MaxCachedDueKeys { get; init; } = 10_000;

@@ -27,6 +27,7 @@ internal static partial class StoreDirectory
         "000000.dbtmp",
         "000001.dbtmp",
         StoreFormat.MarkerFileName,
+        StoreFormat.OldMarkerFileName,
         SyncMarker.FileName,
         SyncMarker.TemporaryFileName,
     ];
@@ -212,7 +213,7 @@ internal static partial class StoreDirectory
             if (isReadOnly)
                 return syncMarker;
             RestrictToOwner(directory); // A directory with unrelated files is refused below, and keeps its permissions.
-            DurableFiles.Write(Path.Combine(directory, StoreFormat.MarkerFileName), "");
+            StoreFormat.Mark(directory);
             syncMarker ??= SyncMarker.Create(directory);
             DurableFiles.SyncDirectoryAndAncestors(directory);
             return syncMarker;

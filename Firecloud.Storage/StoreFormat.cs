@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
+using Firecloud.Common.Files;
 using Firecloud.Protocol.Model;
 using RocksDbSharp;
 
@@ -47,6 +48,21 @@ internal static class StoreFormat
         }
     }
 
+    /// <summary>Gets the name of the marker file of the oldest supported format.</summary>
+    public static string OldMarkerFileName { get; } = $"{MarkerPrefix}{RocksLayout.MinFormat}";
+
+    /// <summary>Marks a directory with the current format, after which earlier versions refuse to open it.</summary>
+    public static void Mark(string directory)
+    {
+        var marker = Path.Combine(directory, MarkerFileName);
+        if (!File.Exists(marker))
+        {
+            DurableFiles.Write(marker, "");
+            DurableFiles.SyncDirectory(directory);
+        }
+        File.Delete(Path.Combine(directory, OldMarkerFileName));
+    }
+
     /// <exception cref="StoreRefusedException">The directory has the marker file of another format.</exception>
     public static void CheckMarkers(string directory)
     {
@@ -68,7 +84,7 @@ internal static class StoreFormat
     /// <exception cref="StoreRefusedException">The format is not supported.</exception>
     public static void Check(string directory, ulong format)
     {
-        if (format == RocksLayout.Format)
+        if (format is >= RocksLayout.MinFormat and <= RocksLayout.Format)
             return;
         var remedy =
             format > RocksLayout.Format
@@ -76,8 +92,8 @@ internal static class StoreFormat
                 : "To keep the data, start the version of Firecloud that wrote the directory, run 'firecloud backup', and run "
                     + "'firecloud restore' against a new cluster with empty data directories.";
         throw new StoreRefusedException(
-            $"The data directory {directory} has storage format {format}, but this program supports only format "
-                + $"{RocksLayout.Format}. Nothing was changed. {remedy}"
+            $"The data directory {directory} has storage format {format}, but this program supports only formats "
+                + $"{RocksLayout.MinFormat} to {RocksLayout.Format}. Nothing was changed. {remedy}"
         );
     }
 

@@ -6,6 +6,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
+using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
@@ -96,6 +97,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     {
         if (Backup is not null && BackupRights.IsBackupKey(request.Key))
             return Backup.GetDenial(request.Key, request.Operation);
+        if (request.Operation.Kind == OperationKind.DeleteRange)
+            return GetDeletionDenial(RangeDeletionCodec.Decode(request.Operation));
         var required = GetRequiredLevel(request);
         if (required == AccessLevel.Admin && BackupRights.IsBackupKey(request.Key) && !Principal.MayBackUp)
             return DescribeBackupDenial();
@@ -164,6 +167,17 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
             ? AccessLevel.Read
         : TransactionKeys.IsBackupList(request.Key) ? AccessLevel.Admin
         : AccessLevel.Write;
+
+    private string? GetDeletionDenial(KeyInterval[] intervals)
+    {
+        var scope = RangeScope.ForAllDatabases(Principal.Prefixes);
+        return GetDenial(AccessLevel.Write)
+            ?? (
+                Array.Find(intervals, each => !scope.Contains(each)) is { } other
+                    ? DescribeKeyDenial(DatabaseKeys.ToName(other.Start))
+                    : null
+            );
+    }
 
     private string DescribeBackupDenial() =>
         $"Permission denied: user {Principal.Name} may not take backups. Use the members' secret (--secret-file), or the client "

@@ -21,6 +21,7 @@
 //   both      HandOverBatch                    coordinators          Claims and releases of shards.
 //   receives  PauseForEpoch, StopServing       MasterActor, node     Complete the writes before an epoch or the node ends.
 //   sends     PausedForEpoch                   MasterActor           The writes have completed.
+//   sends     ConfigurationChosen              MasterActor           The deletion of a range must start an epoch.
 //   both      ActivityReport                   coordinators          The active users, for the pacing of large requests.
 //   receives  CacheSpace                       replicas              The sender is short of space for caches.
 //   both      RecentUse                        coordinators          The cache entries that clients have used.
@@ -125,7 +126,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             new Random((int)node.Boot),
             node.TestHooks?.Rules,
             gatewayId: RandomId.Next()
-        );
+        )
+        {
+            MayDeleteRanges = () => _node.HaveAllMembersSupported(DeletedRanges.FirstVersion, _peers),
+        };
         _otherCells = new OtherCells(Context.System, Self, Context.Parent, _coordinator.Gateway, node);
         node.Counters.Transactions = _coordinator.TransactionCounters;
     }

@@ -126,6 +126,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             case ConfigurationUpdate update:
                 _changes.OnConfigurationReceived(update.Record.Configuration);
                 break;
+            case ConfigurationChosen chosen:
+                _changes.OnConfigurationChosen(chosen.Record);
+                break;
             case PausedForEpoch paused:
                 _changes.OnPausedForEpoch(paused.Epoch);
                 break;

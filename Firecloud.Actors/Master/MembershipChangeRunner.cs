@@ -79,6 +79,13 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     /// <inheritdoc cref="Reconfigurator.OnConfigurationReceived"/>
     public void OnConfigurationReceived(Configuration other) => _reconfigurator.OnConfigurationReceived(other);
 
+    /// <inheritdoc cref="Reconfigurator.OnConfigurationChosen"/>
+    public void OnConfigurationChosen(ConfigurationRecord chosen)
+    {
+        _reconfigurator.OnConfigurationChosen(chosen);
+        SendPending();
+    }
+
     /// <summary>Advances the timers of the reconfiguration and sends any resulting messages.</summary>
     /// <param name="healthyMembers">The members that are responsive and can vote.</param>
     public void OnTick(MemberSet healthyMembers)
@@ -241,12 +248,9 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
                         ActorRefs.NoSender
                     );
         }
-        if (_reconfigurator.ReReplication is { } reReplication)
-        {
-            foreach (var (member, request) in reReplication.SliceRequests)
-                _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Codec.Encode(request), self);
-            reReplication.SliceRequests.Clear();
-        }
+        foreach (var (member, request) in _reconfigurator.SliceRequests)
+            _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Codec.Encode(request), self);
+        _reconfigurator.OnSliceRequestsSent();
         if (_reconfigurator.ReReplication?.Ingests is { } ingests)
         {
             foreach (var (members, ingest) in ingests.Outbox)

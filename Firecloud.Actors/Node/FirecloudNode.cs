@@ -23,6 +23,7 @@ using Firecloud.Protocol.Space;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Node;
@@ -127,6 +128,9 @@ public sealed class FirecloudNode : IExtension, IStore
 
     /// <summary>Gets the current cluster configuration, which lists the members and their votes.</summary>
     internal Configuration Configuration => _context.Configuration;
+
+    /// <inheritdoc cref="NodeContext.HaveAllMembersSupported"/>
+    internal bool HaveAllMembersSupported(byte version) => _context.HaveAllMembersSupported(version, PeerDirectory.For(System));
 
     /// <inheritdoc cref="IStore.Cells"/>
     internal CellView Cells => _context.OtherCells;

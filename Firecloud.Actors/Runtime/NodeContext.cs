@@ -2,6 +2,7 @@ using System.Reflection;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Management;
 
 namespace Firecloud.Actors.Runtime;
 
@@ -81,6 +82,10 @@ internal sealed class NodeContext
     /// <summary>Returns a context for the same node with a newly installed configuration.</summary>
     public NodeContext WithConfiguration(ConfigurationRecord record) =>
         new(Settings, record, Boot, Shared) { TestHooks = TestHooks, Reloader = Reloader };
+
+    /// <summary>Returns true if every other member has supported a protocol version in its latest session.</summary>
+    public bool HaveAllMembersSupported(byte version, PeerDirectory peers) =>
+        peers.HaveAllMembersSupported(version, Configuration.Votes.AllMembers.Without(Self));
 
     public string GetMemberAddress(int member) => Configuration.Members[member].ToString();
 }

@@ -183,9 +183,18 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
             _denials.Log(_node, caller, GetAuditName(request), DatabaseKeys.TrimPrefix(request.Interval.Start));
             _reader.Responses.Add((replyTo, RangeResponse.Refused(OperationResult.Refused(RefusalCode.PermissionDenied, error))));
         }
-        else if (!request.IsDeletionNotice || TryAuditDeletion(request, caller))
+        else if (request.IsDeletionNotice && !TryAuditDeletion(request, caller))
+            return;
+        else if (request.IsDeletionNotice && MayDeleteAtOnce(request.Interval, scope))
+            _reader.Responses.Add((replyTo, new RangeResponse([], null)));
+        else
             Start(request, scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
     }
+
+    private bool MayDeleteAtOnce(KeyInterval interval, RangeScope scope) =>
+        scope.Contains(interval)
+        && !_node.Configuration.Placement.HasOtherCells
+        && _node.HaveAllMembersSupported(DeletedRanges.FirstVersion, _peers);
 
     private void Start(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long now)
     {

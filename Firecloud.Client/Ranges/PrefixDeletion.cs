@@ -3,6 +3,7 @@ using Firecloud.Client.Calls;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Ranges;
 
@@ -13,6 +14,9 @@ namespace Firecloud.Client.Ranges;
 internal static class PrefixDeletion
 {
     public const string EmptyPrefixError = "The prefix is empty, which would delete every key. Specify at least one byte.";
+
+    /// <summary>The number of keys from which a range is deleted at once, which interrupts all clients briefly.</summary>
+    public const int MinKeysAtOnce = 10_000;
 
     // A blind write is the cheapest way to delete, and the listing has already shown that the key exists.
     private static readonly Operation BlindDelete = Operation.Delete() with { IsBulk = true };
@@ -33,9 +37,24 @@ internal static class PrefixDeletion
 
         async Task<long> DeleteAsync()
         {
-            await SendNoticeAsync(store, range, stop).ConfigureAwait(false);
+            var mayDeleteAtOnce = await SendNoticeAsync(store, range, stop).ConfigureAwait(false);
             var total = await FirecloudScans.CountForProgressAsync(store, [range], progress, stop).ConfigureAwait(false);
             var step = new ProgressStep("delete", progress) { Total = total };
+            if (mayDeleteAtOnce && progress is null)
+                total = await FirecloudScans.CountAsync(store, range, stop).ConfigureAwait(false);
+            if (mayDeleteAtOnce && total >= MinKeysAtOnce)
+            {
+                var operation = RangeDeletionCodec.CreateOperation([DatabaseKeys.ToKeys(database, range.Remaining)]);
+                var results = await store
+                    .RunBatchAsync([(ConfigurationRecord.Key.Bytes, operation)], store.Timeout, isInternal: true, stop)
+                    .ConfigureAwait(false);
+                if (RangeDeletion.FromResult(results[0], range.Remaining, total) is { } deletion)
+                {
+                    ThrowIfFailed(deletion, stop);
+                    step.Add(total, 0);
+                    return step.Complete();
+                }
+            }
             BatchSender send = deletes => store.RunBatchAsync(deletes, store.Timeout, isInternal: false, stop);
             ThrowIfFailed(
                 await DeletePagesAsync(range.Remaining, pages, BlindDelete, send, step, stop).ConfigureAwait(false),
@@ -95,8 +114,9 @@ internal static class PrefixDeletion
         }
     }
 
-    // Without this notice, the nodes would see only individual deletes, which they do not audit by default.
-    private static async Task SendNoticeAsync(StoreOperations store, KeyRange range, CancellationToken stop)
+    // Without this notice, the nodes would see only individual deletes, which they do not audit by default. Returns true
+    // if the cluster can delete the range at once.
+    private static async Task<bool> SendNoticeAsync(StoreOperations store, KeyRange range, CancellationToken stop)
     {
         var keys = DatabaseKeys.ToKeys(range.Database, range.Remaining);
         var notice = RangeRequest.ForDeletionNotice(keys, (int)store.Timeout.TotalMilliseconds) with
@@ -106,6 +126,7 @@ internal static class PrefixDeletion
         var response = await store.Ranges.ReadAsync(notice, stop).ConfigureAwait(false);
         if (response.Refusal is { Reason: not RefusalCode.BadRequest } refusal)
             throw ResultConverter.GetException(refusal, stop)!;
+        return response.Refusal is null;
     }
 
     private static void ThrowIfFailed(RangeDeletion deletion, CancellationToken stop)

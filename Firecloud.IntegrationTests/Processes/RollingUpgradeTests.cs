@@ -104,7 +104,8 @@ public sealed class RollingUpgradeTests(ITestOutputHelper output) : IAsyncLifeti
             {
                 Assert.Equal(0, (await _cluster.Node(node).TerminateAsync()).ExitCode);
                 await Polling.UntilOperationsAsync(strings, 50);
-                if (node == WipedNode && build == NewBuild)
+                // The old build cannot open the new storage format, so it recovers from the other members.
+                if (node == WipedNode || build == OldBuild)
                     Directory.Delete(_cluster.GetDataDirectory(node), recursive: true);
                 _cluster.Start(node, build);
                 await UntilReadyAsync();

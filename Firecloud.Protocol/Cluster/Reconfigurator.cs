@@ -71,7 +71,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     public List<PendingRequest> Requests { get; } = [];
 
     /// <summary>Gets the requests for slices of records, which the hosting actor must send to the members' replicas.</summary>
-    public IReadOnlyList<(int Member, RangeSliceRequest Request)> SliceRequests => ReReplication?.SliceRequests ?? [];
+    public IReadOnlyList<(int Member, RangeSliceRequest Request)> SliceRequests =>
+        [.. ReReplication?.SliceRequests ?? [], .. Erasures.Requests];
 
     /// <summary>
     /// Gets the newest committed configuration record that the local node has not installed yet, or null if there is none.
@@ -98,6 +99,12 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     /// <summary>Gets the time after which a pause of the commit log counts as abandoned, in milliseconds.</summary>
     public int MaxLogPauseMs { get; init; } = 2 * RequestTimeoutMs;
 
+    /// <summary>
+    /// Gets the time for which the configuration keeps a deleted range, in milliseconds. Forgetting it raises the purge
+    /// watermarks of all shards, which would leave the outcome of the retries after the change of the epoch unknown.
+    /// </summary>
+    public int MinDeletionAgeMs { get; init; } = 5000;
+
     /// <summary>Gets the limits for streaming records during a re-replication.</summary>
     public StreamLimits StreamLimits { get; init; } = new();
 
@@ -108,6 +115,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
 
     /// <summary>Gets a value indicating whether this node is responsible for reconfiguring its cell.</summary>
     public bool IsPreferredMember => _record.Configuration.GetPreferredOwner(_activeMembers) == self;
+
+    private ErasureSurvey Erasures => field ??= new ErasureSurvey(self, MinDeletionAgeMs);
 
     /// <summary>Handles the installation of a configuration record on the local node.</summary>
     public void OnConfigurationInstalled(ConfigurationRecord installed)
@@ -141,6 +150,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         _lastPollMs = long.MinValue / 2;
     }
 
+    /// <summary>Handles a configuration record that the local coordinator has committed.</summary>
+    public void OnConfigurationChosen(ConfigurationRecord chosen) => PublishIfNewer(chosen);
+
     /// <summary>Polls the configuration record when a poll is due, and advances a running re-replication.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     /// <param name="activeMembers">The reachable voting members, including the local node.</param>
@@ -156,8 +168,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             _reReplication.OnTick(nowMs, activeMembers);
             CollectRequests(_reReplication);
         }
+        Erasures.OnTick(_record.Configuration, activeMembers, nowMs);
         var intervalMs =
-            !_record.HasUnfinishedWork ? IdlePollIntervalMs
+            !_record.HasUnfinishedWork && !Erasures.IsComplete(_record.Configuration) ? IdlePollIntervalMs
             : _reReplication is { IsDone: false } ? CopyingPollIntervalMs
             : PollIntervalMs;
         if (_state == StepState.Idle && nowMs - _lastPollMs >= intervalMs)
@@ -179,9 +192,17 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         return PendingUpdate;
     }
 
-    /// <summary>Passes a replica's slice of records to the running re-replication.</summary>
+    /// <summary>Clears the <see cref="SliceRequests"/>.</summary>
+    public void OnSliceRequestsSent()
+    {
+        ReReplication?.SliceRequests.Clear();
+        Erasures.Requests.Clear();
+    }
+
+    /// <summary>Handles a replica's response to one of the <see cref="SliceRequests"/>.</summary>
     public void OnSlice(RangeSlice slice)
     {
+        Erasures.OnSlice(slice);
         if (_reReplication is null)
             return;
         _reReplication.OnSlice(slice);
@@ -311,6 +332,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         // compares the epoch with incarnation numbers. It chooses a new epoch when it resumes.
         if (newest.Configuration.Epoch <= _discardedEpoch && !newest.Configuration.Placement.IsSuspended)
             next ??= newest.WithEpoch(_discardedEpoch + Epochs.ForcedRecoveryJump);
+        if (Erasures.IsComplete(newest.Configuration))
+            next ??= newest.WithDeletedRanges(DeletedRanges.None) with { Revision = newest.Revision + 1 };
         if (next is null)
             return;
         Transition(StepState.Idle, StepState.Committing);

@@ -149,6 +149,12 @@ internal sealed class Coordinator
     /// </summary>
     public bool IsReady { get; set; }
 
+    /// <inheritdoc cref="ProposerNode.MayDeleteRanges"/>
+    public Func<bool> MayDeleteRanges
+    {
+        init => _context.Node.MayDeleteRanges = value;
+    }
+
     /// <summary>
     /// Switches to the configuration of a new epoch and gives up the ownership of all shards. The local gateway keeps its pending
     /// requests. Out-of-order request batches from remote gateways are still detected after the switch.
@@ -550,6 +556,8 @@ internal sealed class Coordinator
             _unusedReplyLists.Push(replies);
         }
         _replies.Clear();
+        if (_context.Deleter.TakeChosen() is { } chosen)
+            output.Add(new(Destination.Host, [], new ConfigurationChosen(chosen)));
         if (pausedForEpoch is { } epoch)
             output.Add(new(Destination.Host, [], new PausedForEpoch(epoch)));
         return output;

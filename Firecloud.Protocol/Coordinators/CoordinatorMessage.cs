@@ -18,6 +18,10 @@ internal enum Destination
 /// <param name="Epoch">The epoch that can now be distributed.</param>
 internal sealed record PausedForEpoch(uint Epoch);
 
+/// <summary>Tells the host to distribute a configuration record that the owner has committed.</summary>
+/// <param name="Record">The record.</param>
+internal sealed record ConfigurationChosen(ConfigurationRecord Record);
+
 /// <summary>An outgoing message from a coordinator. The actor or simulator that hosts the coordinator delivers it.</summary>
 /// <param name="To">The type of component that receives the message.</param>
 /// <param name="Members">The destination members, which may include the local member.</param>

@@ -87,11 +87,11 @@ internal static class DepartedWrites
 
     private static ClientDeparture? GetDeparture(PendingRequest pending, long nowMs)
     {
-        // A transaction is checked when it locks its keys. From then on, no write can overtake it.
+        // A transaction is checked when it locks or claims its keys. From then on, no write can overtake it.
         var isChecked =
             pending is { IsFenced: false, Operation: { IsRead: false, IsFence: false, Kind: not OperationKind.Finish } }
             && pending.Flow.Client is not null
-            && !TransactionKeys.IsSlot(pending.Key.Span);
+            && (!TransactionKeys.IsSlot(pending.Key.Span) || pending.Operation is BlindCommitOperation);
         return isChecked ? pending.Flow.Client!.GetDeparture(nowMs) : null;
     }
 

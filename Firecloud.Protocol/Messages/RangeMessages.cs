@@ -92,7 +92,8 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
 
     /// <summary>
     /// Creates a request that only records in the audit log that a client starts to delete a prefix. It is marked by an invalid
-    /// limit, so that nodes of all versions can decode it. They all refuse it with <see cref="RefusalCode.BadRequest"/>.
+    /// limit, so that nodes of all versions can decode it. A node refuses it with <see cref="RefusalCode.BadRequest"/>, unless
+    /// the client may send <see cref="OperationKind.DeleteRange"/>.
     /// </summary>
     public static RangeRequest ForDeletionNotice(KeyInterval keys, int timeoutMs) => new(keys, 0, timeoutMs);
 
@@ -194,7 +195,7 @@ internal sealed record RangeResponse(IReadOnlyList<RangeEntry> Entries, KeyInter
 internal sealed record RangeStatistics(uint LowestEpoch, uint HighestEpoch, long Keys, long Expiring, bool IsCurrent)
 {
     /// <summary>
-    /// Gets a value indicating whether a moving key may have been counted by both its source and its target cell.
+    /// Gets a value indicating whether the counts may include a moving key twice, or the keys of a deleted range.
     /// </summary>
     public bool HasDuplicates { get; init; }
 
@@ -355,8 +356,8 @@ internal sealed record RangeSlice(
     public ulong GapNumber { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the responder is still erasing shards that have moved to another cell. The totals then
-    /// include keys of those shards.
+    /// Gets a value indicating whether the responder is still erasing moved shards or deleted ranges. The totals then include
+    /// their keys.
     /// </summary>
     public bool IsErasing { get; init; }
 

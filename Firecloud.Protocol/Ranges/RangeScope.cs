@@ -63,6 +63,9 @@ internal sealed class RangeScope
     /// <summary>Returns true if the client may read a key.</summary>
     public bool Contains(Key key) => Array.Exists(_intervals, interval => interval.Contains(key.Span));
 
+    /// <summary>Returns true if the client may read every key of an interval.</summary>
+    public bool Contains(KeyInterval interval) => GetFirstPart(interval, isReverse: false) == interval;
+
     /// <summary>Returns the <see cref="WatchRequest.Filter"/> that restricts a watch of a prefix to this scope.</summary>
     /// <returns>The filter, which is empty if the whole prefix is allowed or if it would have too many prefixes.</returns>
     public byte[][] GetWatchFilter(byte[] prefix)

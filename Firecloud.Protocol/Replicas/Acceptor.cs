@@ -32,6 +32,9 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     /// </summary>
     internal Placement? Placement { get; init; }
 
+    /// <summary>Gets the ranges whose older records count as absent, although the store may still have them.</summary>
+    internal DeletedRanges DeletedRanges { get; init; } = DeletedRanges.None;
+
     /// <summary>
     /// Gets the callback that stores a record received through read repair. See <see cref="AntiEntropy.StoreUnaccepted"/>.
     /// </summary>
@@ -138,7 +141,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
             store.SetPromised(item.Shard, item.Ballot);
         return item.Operation switch
         {
-            ReplicaOperation.Prepare => CreateRecordResponse(item, store.Get(item.Shard, item.Key)),
+            ReplicaOperation.Prepare => CreateRecordResponse(item, GetRecord(item)),
             ReplicaOperation.Accept => Accept(item),
             _ => CreateOkResponse(item),
         };
@@ -178,7 +181,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
 
     private ReplicaResponseItem Read(in ReplicaItem item, int from)
     {
-        var stored = store.Get(item.Shard, item.Key);
+        var stored = GetRecord(item);
         // A mark in a sealed shard stems from an outdated log slot, and a pull has no owner to turn to.
         if (Marks.IsMarked(item.Key, stored.Record) && Placement?.GetRole(item.Shard) != ShardRole.Exporting)
             return new ReplicaResponseItem(ReplicaStatus.Marked, item.CallId);
@@ -186,8 +189,18 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
         return CreateRecordResponse(item, isLarge && from != self ? stored.WithoutValue() : stored);
     }
 
-    private ReplicaResponseItem CreateRecordResponse(in ReplicaItem item, in StoredRecord stored) =>
-        ReplicaResponseItem.WithRecord(item.CallId, stored, store.GetPurgeWatermark(item.Shard));
+    private StoredRecord GetRecord(in ReplicaItem item)
+    {
+        var stored = store.Get(item.Shard, item.Key);
+        return DeletedRanges.Covers(item.Key, stored.Record.Version) ? StoredRecord.None : stored;
+    }
+
+    // Like a purge, the deletion of a range removes the history of a key.
+    private ReplicaResponseItem CreateRecordResponse(in ReplicaItem item, in StoredRecord stored)
+    {
+        var watermark = RecordVersion.Max(store.GetPurgeWatermark(item.Shard), DeletedRanges.GetVersion(item.Key));
+        return ReplicaResponseItem.WithRecord(item.CallId, stored, watermark);
+    }
 
     private static ReplicaResponseItem CreateRejection(in ReplicaItem item, Ballot promised) =>
         ReplicaResponseItem.Refused(item.CallId, promised);

@@ -366,7 +366,7 @@ internal sealed class AntiEntropy(
         var shard = key.Shard(configuration.Shards);
         var local = store.GetMetadata(shard, key);
         var mayStore = record.Version > local.Version && IsStored(shard) && CanStoreUnaccepted(local, record.Version, key);
-        if (!mayStore)
+        if (!mayStore || configuration.DeletedRanges.Covers(key, record.Version))
             return false;
         Store(key, local, new StoredRecord(record, IsUnaccepted: true));
         return true;
@@ -390,6 +390,8 @@ internal sealed class AntiEntropy(
         {
             var (remote, local) = sample.ReadNext();
             budget.CountRead(local.ValueBytes);
+            if (configuration.DeletedRanges.Covers(remote.Key, remote.Version))
+                continue;
             if (local.Version < remote.Version)
             {
                 if (CanStoreUnaccepted(local, remote.Version, remote.Key))

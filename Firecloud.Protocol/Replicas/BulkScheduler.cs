@@ -21,6 +21,12 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
     /// </summary>
     public ShardEraser? Eraser { get; private set; }
 
+    /// <summary>Gets or sets the task that erases the deleted ranges, or null until the store has recovered.</summary>
+    public RangeEraser? RangeEraser { get; set; }
+
+    /// <summary>Gets a value indicating whether the store may have records that no longer count.</summary>
+    public bool IsErasing => Eraser is { HasWork: true } || RangeEraser is { HasWork: true };
+
     /// <summary>Gets a value indicating whether bulk work may have changed the store since the latest sync started.</summary>
     public bool MayHaveWritten { get; private set; }
 
@@ -73,6 +79,7 @@ internal sealed class BulkScheduler(Replica replica, BulkStepPacer pacer)
             canStore ? replica.AntiEntropy : null,
             canIngest ? epoch.Ingests : null,
             replica.DiskSpace.IsExhausted ? null : Eraser,
+            replica.DiskSpace.Budget.IsReadOnly || replica.IsBatchFull || replica.IsErasureDelayed ? null : RangeEraser,
         ];
         for (var i = 0; i < tasks.Length; i++)
         {

@@ -4,6 +4,19 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Replicas;
 
+/// <summary>The parts of a record that a reader needs. A store may return more.</summary>
+internal enum RecordParts
+{
+    /// <summary>The whole record.</summary>
+    All,
+
+    /// <summary>The record without its deduplication list and its previous value.</summary>
+    HeaderAndValue,
+
+    /// <summary>The same without the bytes of the value. See <see cref="StoredRecord.UnreadBytes"/>.</summary>
+    Header,
+}
+
 /// <summary>
 /// The state of one replica, as described under replica state in docs/internals/protocol.md. Implementations are not thread-safe.
 /// </summary>
@@ -152,7 +165,13 @@ internal interface IRecordStore
     /// <param name="interval">The keys to read.</param>
     /// <param name="isReverse">True to start at the end of the interval and read in descending order.</param>
     /// <param name="maxCount">The maximum number of records to return.</param>
-    IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount);
+    /// <param name="parts">The parts of each record that the caller needs.</param>
+    IEnumerable<(Key Key, StoredRecord Stored)> GetRange(
+        KeyInterval interval,
+        bool isReverse,
+        int maxCount,
+        RecordParts parts = RecordParts.All
+    );
 
     /// <summary>Takes a snapshot, including unsynced writes. The cost must not depend on the number of keys.</summary>
     IStoreSnapshot CreateSnapshot();

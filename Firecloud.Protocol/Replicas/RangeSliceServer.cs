@@ -44,6 +44,7 @@ internal static class RangeSliceServer
     /// <param name="maxBytes">The approximate maximum size of the slice, in bytes.</param>
     /// <param name="rules">The protocol's safety rules.</param>
     /// <param name="marks">The marks of the commit log.</param>
+    /// <param name="refilled">The keys that remain in the deleted ranges, or null if they are not known.</param>
     public static RangeSlice ReadSlice(
         IRecordStore store,
         Configuration configuration,
@@ -51,7 +52,8 @@ internal static class RangeSliceServer
         RangeSliceRequest request,
         int maxBytes,
         Rules rules,
-        LogMarks marks
+        LogMarks marks,
+        RefilledKeys? refilled = null
     )
     {
         maxBytes = request.Reader == SliceReader.Client ? Math.Min(maxBytes, MaxSliceBytes) : GetBulkSliceBytes(maxBytes);
@@ -61,30 +63,46 @@ internal static class RangeSliceServer
         var maxRecords = Math.Clamp(request.MaxRecords, 1, request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
         var keyBytes = 0;
         var valueBytes = 0;
+        var loadedBytes = 0;
+        var skipped = 0;
+        Key? lastSkipped = null;
         var hasMore = false;
+        var deleted = configuration.DeletedRanges;
+        var withValues = request.Content == RangeSliceContent.Values;
+        var parts = withValues ? RecordParts.HeaderAndValue : RecordParts.Header;
         // One additional record shows whether the slice is the last one, which saves the reader a round trip.
         var records = request.InLeafOrder
             ? ReadLeaves(store, request.Interval, configuration.Shards)
-            : store.GetRange(request.Interval, request.IsReverse, maxRecords + 1);
+            : refilled?.Read(request.Interval, request.IsReverse)
+                ?? store.GetRange(request.Interval, request.IsReverse, deleted.IsEmpty ? maxRecords + 1 : int.MaxValue, parts);
         var order = new RangeOrder(request.IsReverse, request.InLeafOrder, configuration.Shards);
         foreach (var (key, stored) in marks.AddTo(records, request.Interval, order))
         {
             var sliceBytes = keyBytes + (request.Content == RangeSliceContent.Keys ? 0 : valueBytes);
-            hasMore = entries.Count == maxRecords || sliceBytes >= maxBytes || valueBytes >= MaxOmittedValueBytes;
+            hasMore = entries.Count == maxRecords || sliceBytes >= maxBytes || loadedBytes >= MaxOmittedValueBytes;
+            hasMore |= skipped == (request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
             if (hasMore)
                 break;
+            loadedBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
+            lastSkipped = deleted.Covers(key, stored.Record.Version) ? key : null;
+            if (lastSkipped is not null)
+            {
+                skipped++;
+                continue;
+            }
             // Most slices are either very short or full, so once a slice is no longer short, allocate the full capacity.
             if (entries.Count == ShortSliceEntries)
                 entries.Capacity = maxRecords;
-            entries.Add(CreateEntry(key, stored, request.Content == RangeSliceContent.Values, configuration, rules));
+            entries.Add(CreateEntry(key, stored, withValues, configuration, rules));
             keyBytes += key.Length + EntryOverheadBytes;
-            valueBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
+            valueBytes += (stored.Record.Value?.Length ?? 0) + stored.UnreadBytes;
         }
         return new RangeSlice(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore)
         {
             Totals = store.Totals with { Locked = store.Totals.Locked + marks.Count },
             Databases = RangeRequest.IsForStatistics(request.Interval) ? CountDatabases(store, marks) : null,
             GapNumber = marks.GapNumber,
+            LastSkipped = lastSkipped,
             Promises = request.WithPromises ? HashPromises(store, configuration) : null,
         };
     }
@@ -137,7 +155,8 @@ internal static class RangeSliceServer
         var hasMore = false;
         foreach (var (key, stored) in store.GetRange(request.Interval, request.IsReverse, maxRecords))
         {
-            lastSkipped = request.SkippedShards.Contains(key, configuration.Shards) ? key : null;
+            var isDeleted = configuration.DeletedRanges.Covers(key, stored.Record.Version);
+            lastSkipped = isDeleted || request.SkippedShards.Contains(key, configuration.Shards) ? key : null;
             if (lastSkipped is null)
                 entries.Add(SliceEntry.FromRecord(key, stored));
             else
@@ -222,7 +241,9 @@ internal static class RangeSliceServer
     )
     {
         var record = stored.Record;
-        var hasMoved = rules.Moves.IsUndecidedInSlice(configuration.GetRole(key.Shard(configuration.Shards)), record);
+        var hasMoved =
+            configuration.Placement.HasOtherCells
+            && rules.Moves.IsUndecidedInSlice(configuration.GetRole(key.Shard(configuration.Shards)), record);
         // The value of a locked or moved record may be outdated. The flag makes the reader fetch the key separately.
         var isUndecided = stored.IsUnaccepted || hasMoved || rules.Transactions.IsUndecidedInSlice(record);
         return new SliceEntry(

@@ -36,7 +36,9 @@ internal sealed class Replica
     private readonly ReplicaSeat _seat;
     private readonly SyncOrder _syncs = new();
     private ReplicaView _view = ReplicaView.None;
+    private RefilledKeys? _refilled;
     private long _nowMs;
+    private long _eraseRangesAtMs;
 
     /// <param name="configuration">The cluster configuration.</param>
     /// <param name="self">The replica's member index.</param>
@@ -117,7 +119,10 @@ internal sealed class Replica
     public uint Epoch => Configuration.Epoch;
 
     /// <summary>Gets a value indicating whether the replica needs frequent ticks, for bulk work or a snapshot pause.</summary>
-    public bool HasBackgroundWork => Stream is not null || Snapshots.IsPaused || _bulk.HasWork;
+    public bool HasBackgroundWork => Stream is not null || Snapshots.IsPaused || _bulk.HasWork || IsErasureDelayed;
+
+    /// <summary>Gets a value indicating whether deleted ranges remain whose erasure may not start yet.</summary>
+    public bool IsErasureDelayed => _nowMs < _eraseRangesAtMs && _bulk.RangeEraser is { HasWork: true };
 
     /// <summary>Gets a value indicating whether <see cref="Flush"/> can run a step of bulk work now.</summary>
     public bool HasDueBulkStep => _bulk.HasDueStep;
@@ -342,7 +347,18 @@ internal sealed class Replica
             return;
         if (request.Reader == SliceReader.Client)
             Pacer.OnClientRequests(1);
-        var slice = RangeSliceServer.ReadSlice(_store, Configuration, _self, request, 2 * _limits.FrameSize, _rules, _marks);
+        var slice = RangeSliceServer.ReadSlice(
+            _store,
+            Configuration,
+            _self,
+            request,
+            2 * _limits.FrameSize,
+            _rules,
+            _marks,
+            _refilled
+        );
+        if (_bulk.IsErasing)
+            slice = slice with { IsErasing = true };
         if (request.Reader is SliceReader.Replica or SliceReader.Reconfigurator)
         {
             // A slice for a record stream must wait until any purges are synced, because its reader also acts on which keys are
@@ -353,8 +369,6 @@ internal sealed class Replica
                 Current.AddSliceRequest(following);
             return;
         }
-        if (_bulk.Eraser is { HasWork: true })
-            slice = slice with { IsErasing = true };
         var hasUnsyncedChanges = _store.IsDirty || _syncs.IsSyncing;
         var mustWait =
             hasUnsyncedChanges && slice.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(Configuration.Shards), entry.Key));
@@ -370,6 +384,7 @@ internal sealed class Replica
     {
         if (!_seat.MayInstall(record, Configuration))
             return;
+        RememberDeletions(_store.Configuration?.Configuration ?? Configuration, record.Configuration);
         _store.Configuration = record;
         _syncs.PendingConfiguration = record;
     }
@@ -446,6 +461,15 @@ internal sealed class Replica
         CollectOutput();
     }
 
+    // When the configuration forgets a deleted range, its keys become like those whose tombstones have been purged.
+    private void RememberDeletions(Configuration previous, Configuration next)
+    {
+        if (previous.DeletedRanges.Items.Except(next.DeletedRanges.Items).LastOrDefault() is not { } forgotten)
+            return;
+        for (var shard = 0; shard < next.Shards; shard++)
+            _store.RaisePurgeWatermark(shard, forgotten.Version);
+    }
+
     // An epoch change discards the work of the previous epoch, including unsent responses and anti-entropy. The notifications for
     // the hosting actor are kept.
     private void InstallConfiguration(ConfigurationRecord record)
@@ -460,6 +484,7 @@ internal sealed class Replica
                 .Concat(Current.AfterSync.GetHostNotifications())
                 .ToArray();
             StartEpoch(record.Configuration);
+            _refilled = _store.Identity.IsComplete ? new RefilledKeys(_store, Configuration) : null;
             _seat.OnInstalled(record.Configuration);
             foreach (var notification in notifications)
                 Current.AfterSync.Add(ReplicaReceiver.Host, _self, notification);
@@ -500,6 +525,7 @@ internal sealed class Replica
                 OnPurged = antiEntropy.OnPurged,
                 MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
                 Placement = configuration.Placement,
+                DeletedRanges = configuration.DeletedRanges,
             },
             Immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize),
             AfterSync = afterSync,
@@ -513,18 +539,26 @@ internal sealed class Replica
 
     private void OnStored(Key key, Record record, RecordMetadata before)
     {
+        _refilled?.OnStored(key);
+        OnChanged(key, record, before);
+    }
+
+    private void OnChanged(Key key, Record record, RecordMetadata before)
+    {
         _marks.OnStored(key, record);
         AntiEntropy.OnStored(key);
         _changeLog.Add(key, record, before);
     }
 
-    // Starts erasing the stale records left by shard moves. Only stale records in a shard that has moved to this cell delay
-    // voting, and there are normally none.
+    // Starts erasing the records of moved shards and deleted ranges. Only stale records in a shard that has moved to this cell
+    // delay voting, and there are normally none.
     private void StartErasing()
     {
         var cell = Configuration.Placement;
         var mayHaveMovedShards = _store.Identity.IsComplete && cell.HasOtherCells;
         _bulk.SetEraser(mayHaveMovedShards ? new ShardEraser(_store, cell, _rules) : null);
+        _bulk.RangeEraser = _store.Identity.IsComplete ? new RangeEraser(_store, Configuration, OnChanged) : null;
+        _eraseRangesAtMs = _nowMs + _limits.RangeErasureDelayMs;
     }
 
     private void StartRecovery()

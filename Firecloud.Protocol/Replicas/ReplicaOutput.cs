@@ -21,6 +21,9 @@ internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntrop
     /// </summary>
     public int RemoteReportDelayMs { get; init; } = 5000;
 
+    /// <summary>Gets the delay before deleted ranges are erased, which the requests that the deletion has stalled use.</summary>
+    public int RangeErasureDelayMs { get; init; } = 50;
+
     /// <summary>Gets the time for which owners keep a tombstone that every member has accepted, in milliseconds.</summary>
     public int TombstonePurgeDelayMs { get; init; }
 

@@ -23,7 +23,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxSliceBytes) : IB
     // An upper bound for the encoded size of a transaction's lock.
     private const int LockBytes = 128;
 
-    private readonly Dictionary<ulong, (IStoreSnapshot Records, long ExpiresAtMs)> _snapshots = [];
+    private readonly Dictionary<ulong, (IStoreSnapshot Records, DeletedRanges Deleted, long ExpiresAtMs)> _snapshots = [];
     private readonly HashSet<ulong> _pauses = [];
     private readonly List<PendingRead> _reads = [];
     private long _nowMs;
@@ -58,12 +58,16 @@ internal sealed class SnapshotServer(IRecordStore store, int maxSliceBytes) : IB
                 respond(state);
                 break;
             case SnapshotStep.Pause when canCreate:
-                _snapshots[request.Id] = (store.CreateSnapshot(), nowMs + Math.Min(request.Limit, MaxPauseMs));
+                _snapshots[request.Id] = (
+                    store.CreateSnapshot(),
+                    state.Configuration!.DeletedRanges,
+                    nowMs + Math.Min(request.Limit, MaxPauseMs)
+                );
                 _pauses.Add(request.Id);
                 respond(state);
                 break;
             case SnapshotStep.Resume when exists:
-                _snapshots[request.Id] = (snapshot.Records, nowMs + LifetimeMs);
+                _snapshots[request.Id] = snapshot with { ExpiresAtMs = nowMs + LifetimeMs };
                 _pauses.Remove(request.Id);
                 respond(new(IsDone: true));
                 break;
@@ -87,13 +91,13 @@ internal sealed class SnapshotServer(IRecordStore store, int maxSliceBytes) : IB
     {
         var read = _reads[0];
         _reads.RemoveAt(0);
-        var snapshot = _snapshots[read.Request.Id].Records;
+        var (snapshot, deleted, _) = _snapshots[read.Request.Id];
         if (snapshot.IsDisposed)
         {
             read.Respond(new(IsDone: false));
             return;
         }
-        var last = ReadSlice(snapshot, read);
+        var last = ReadSlice(snapshot, deleted, read);
         var mayContinue = read.Bytes < read.MaxBytes && _nowMs < read.DueMs;
         if (mayContinue && last is { } key && read.Unread.After(key.Span, isReverse: false) is { } unread)
         {
@@ -123,13 +127,13 @@ internal sealed class SnapshotServer(IRecordStore store, int maxSliceBytes) : IB
     }
 
     // Returns the last key of the slice, or null if the slice ends the interval.
-    private Key? ReadSlice(IStoreSnapshot snapshot, PendingRead read)
+    private Key? ReadSlice(IStoreSnapshot snapshot, DeletedRanges deleted, PendingRead read)
     {
         var count = 0;
         var endBytes = Math.Min(read.Bytes + maxSliceBytes, read.MaxBytes);
         foreach (var (key, stored) in snapshot.GetRange(read.Unread, RangeSliceServer.MaxEntries))
         {
-            if (stored.Record.Exists)
+            if (stored.Record.Exists && !deleted.Covers(key, stored.Record.Version))
                 read.Records.Add(new KeyedRecord(key, stored));
             read.Bytes += SizeOf(key, stored.Record);
             count++;

@@ -36,6 +36,12 @@ internal class AtomicCommand
     public virtual IEnumerable<(Key Key, Operation Operation)> Operations => [];
 
     /// <summary>
+    /// Gets or sets a value indicating whether the command only runs a <see cref="Operation.IsPlainPut"/> on each of its keys,
+    /// and needs no versions for them.
+    /// </summary>
+    public bool IsBlind { get; set; }
+
+    /// <summary>
     /// Gets or sets a value indicating whether the command must lock its keys instead of committing with a compare-and-set.
     /// </summary>
     public bool NeedsLock { get; set; }

@@ -260,6 +260,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             ContendedTimeoutMs = _batch.Exists(entry => entry.Command.MayUseAnyKey) ? TimeoutsOfContendedScript * timeoutMs : 0,
             MaxAttempts = _batch.Exists(entry => entry.Pipeline.MaySplit) ? MaxAttemptsAcrossCells : int.MaxValue,
             IsWide = _batch[0].Command.IsWide && keys.Length > Transaction.MaxKeys,
+            IsBlind = MayCommitBlindly(),
         };
         // The owner's cache cannot be expected to keep the locks of a wide transaction.
         if (transaction.IsWide)
@@ -339,6 +340,12 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         if (hasPhase)
             finish(phases);
     }
+
+    // A full store admits a write only if it shrinks the value that it replaces.
+    private bool MayCommitBlindly() =>
+        context.AllowsBlindCommits
+        && context.GetGrowthBudgetBytes() == long.MaxValue
+        && _batch.TrueForAll(entry => entry.Command.IsBlind && !NeedsTransaction(entry.Command));
 
     private static (Key, RecordVersion)[] GetLocksToRenew(Transaction transaction) =>
         [.. transaction.GetKeysToRenew().Select(key => (key.Key, key.Read.Chosen))];

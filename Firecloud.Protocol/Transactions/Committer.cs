@@ -120,6 +120,12 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         _freesSpace = FreesSpace();
         if (writers.Exists(part => part.Keys.Exists(PageWriter.IsNeededFor)))
         {
+            // Only the lock of a key protects its new pages from the garbage collector. The next attempt takes it.
+            if (attempt.IsBlind)
+            {
+                attempt.Fail();
+                yield break;
+            }
             foreach (var phase in new PageWriter(attempt, context, _freesSpace).Run())
                 yield return phase;
         }
@@ -175,7 +181,13 @@ internal sealed class Committer(TransactionAttempt attempt, TransactionContext c
         var onlyRead = part.Keys.Where(key => !key.HasChanges && !key.MustSettle(context.Rules));
         var reads = toSettle.Concat(onlyRead).Select(key => (key.Key, key.Read.Chosen)).ToArray();
         var commit = (part.Proposal! with { Reads = reads, SettledReadCount = toSettle.Count, KeepsLocks = KeepsLocks }).Encode();
-        writes[0] = (part.Slot!.Key, TransactionStep.CreateCommit(part.Slot.Version, commit) with { FreesSpace = _freesSpace });
+        writes[0] = (
+            part.Slot!.Key,
+            TransactionStep.CreateCommit(part.Slot.Version, commit, attempt.IsBlind) with
+            {
+                FreesSpace = _freesSpace,
+            }
+        );
         if (commit.Length > context.Limits.MaxLoggedBytes || reads.Length > CommitRecord.MaxReads)
             attempt.OnTooLargeForLog();
         return !attempt.HasFailed;

@@ -90,6 +90,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// <summary>Gets a value indicating whether the limit for the keys is <see cref="CommitRecord.MaxWideKeys"/>.</summary>
     public bool IsWide { get; init; }
 
+    /// <summary>Gets a value indicating whether the evaluation replaces every key, and does not depend on their states.</summary>
+    public bool IsBlind { get; init; }
+
     /// <summary>Gets the number of attempts that have started.</summary>
     public int Attempts { get; private set; }
 

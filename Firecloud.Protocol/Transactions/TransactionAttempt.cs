@@ -50,6 +50,9 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
 
     public bool IsTooLargeForLog { get; private set; }
 
+    /// <summary>Gets a value indicating whether the attempt evaluates its keys as absent, and commits without locks.</summary>
+    public bool IsBlind { get; private set; }
+
     public long RemainingMs => transaction.RemainingMs;
 
     public long RemainingUntilCommitMs => transaction.RemainingUntilCommitMs;
@@ -351,8 +354,25 @@ internal sealed class TransactionAttempt(Transaction transaction, TransactionCon
         part.Lock = new TransactionLock(new TransactionId(slot.Name, slot.LastAttempt), slot.Version, priority, lockTimeoutMs);
     }
 
+    private bool TrySkipReads()
+    {
+        IsBlind = transaction is { IsBlind: true, Attempts: 1 } && MaySpeculate;
+        if (!IsBlind)
+            return false;
+        foreach (var key in Keys)
+        {
+            key.Reset(OperationResult.Applied with { ValueKnown = true, IsSpeculative = true });
+            key.IsAcquired = true;
+        }
+        Mode = CommitMode.Log;
+        Become(State.Speculative);
+        return true;
+    }
+
     private IEnumerable<Phase> ReadAndCheck()
     {
+        if (TrySkipReads())
+            yield break;
         if (transaction.Gate is { IsAcquired: false } gate)
         {
             var turn = CreateRead([gate], TransactionStep.AlwaysWaits, isUrgent: false);

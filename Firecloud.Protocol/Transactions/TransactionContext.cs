@@ -66,6 +66,9 @@ internal sealed class TransactionContext(
     /// <summary>Gets a function that returns true if all members support <see cref="CommitRecord.WideVersion"/>.</summary>
     public Func<bool> AllowsWideCommits { get; init; } = () => false;
 
+    /// <summary>Gets a value indicating whether the requests come from a member, which may commit without locks.</summary>
+    public bool AllowsBlindCommits { get; init; }
+
     public long NowMs => getNowMs();
 
     public SizeLimits Limits => getLimits();

@@ -11,6 +11,7 @@ internal static class ConfigurationCodec
     private const byte Format = 1;
     private const byte HasGoal = 1;
     private const byte HasPlacement = 2;
+    private const byte HasDeletedRanges = 4;
 
     /// <summary>Encodes a configuration record as a byte array.</summary>
     public static byte[] Encode(ConfigurationRecord record)
@@ -40,12 +41,23 @@ internal static class ConfigurationCodec
         foreach (var votes in record.Unsettled)
             WriteVotes(writer, votes);
         var placement = record.Configuration.StoredPlacement;
-        writer.WriteByte((byte)((record.Goal is null ? 0 : HasGoal) | (placement is null ? 0 : HasPlacement)));
+        var deleted = record.Configuration.DeletedRanges;
+        var flags =
+            (record.Goal is null ? 0 : HasGoal)
+            | (placement is null ? 0 : HasPlacement)
+            | (deleted.IsEmpty ? 0 : HasDeletedRanges);
+        writer.WriteByte((byte)flags);
+        if (!deleted.IsEmpty)
+            Write(writer, deleted);
         if (placement is not null)
             CellCodec.Write(writer, placement);
         if (record.Goal is not null)
             WriteMembers(writer, record.Goal);
     }
+
+    /// <summary>Writes a record for a tool, which needs no deleted ranges and may be too old to decode them.</summary>
+    public static void WriteForTool(ByteWriter writer, ConfigurationRecord record) =>
+        Write(writer, record.WithDeletedRanges(DeletedRanges.None));
 
     public static ConfigurationRecord Read(ref ByteReader reader)
     {
@@ -63,7 +75,9 @@ internal static class ConfigurationCodec
             var unsettled = new Votes[reader.ReadCount(2)];
             for (var i = 0; i < unsettled.Length; i++)
                 unsettled[i] = ReadVotes(ref reader);
-            var flags = reader.ReadFlags(HasGoal | HasPlacement);
+            var flags = reader.ReadFlags(HasGoal | HasPlacement | HasDeletedRanges);
+            if ((flags & HasDeletedRanges) != 0)
+                configuration = configuration.WithDeletedRanges(ReadDeletedRanges(ref reader));
             if ((flags & HasPlacement) != 0)
                 configuration = configuration.WithPlacement(CellCodec.ReadPlacement(ref reader, shards));
             return new ConfigurationRecord(configuration)
@@ -132,6 +146,24 @@ internal static class ConfigurationCodec
         {
             throw Invalid(e);
         }
+    }
+
+    private static void Write(ByteWriter writer, DeletedRanges ranges)
+    {
+        writer.WriteInt32(ranges.Items.Length);
+        foreach (var (interval, epoch) in ranges.Items)
+        {
+            RangeCodec.Write(writer, interval);
+            writer.WriteVarint(epoch);
+        }
+    }
+
+    private static DeletedRanges ReadDeletedRanges(ref ByteReader reader)
+    {
+        var ranges = new DeletedRange[reader.ReadCount(3)];
+        for (var i = 0; i < ranges.Length; i++)
+            ranges[i] = new DeletedRange(RangeCodec.ReadInterval(ref reader), reader.ReadEpoch());
+        return new DeletedRanges(ranges);
     }
 
     private static MalformedBytesException Invalid(ArgumentException e) =>

@@ -419,9 +419,9 @@ internal static class GatewayCodec
         var kinds = reader.ReadByte();
         var kind = (OperationKind)(kinds & ~ValueKindBits.Mask);
         var valueKind = ValueKindBits.ReadAfterFlags(ref reader, kinds);
-        if (kind is < OperationKind.Get or > OperationKind.Snapshot)
+        if (kind is < OperationKind.Get or > OperationKind.DeleteRange)
             throw new MalformedBytesException(
-                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Snapshot}."
+                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.DeleteRange}."
             );
         var flags = reader.ReadByte();
         var value = reader.ReadOptionalBytes();

@@ -263,7 +263,7 @@ internal static class NodeCodec
         writer.WriteByte((byte)(outcome | (reply.IsDenied ? IsDenied : 0) | (reply.Committed is null ? 0 : HasRecord)));
         writer.WriteString(reply.Message);
         if (reply.Committed is { } record)
-            ConfigurationCodec.Write(writer, record);
+            ConfigurationCodec.WriteForTool(writer, record);
     }
 
     public static AdminReply ReadAdminReply(ref ByteReader reader)

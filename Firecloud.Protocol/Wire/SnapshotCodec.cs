@@ -36,7 +36,7 @@ internal static class SnapshotCodec
             | (response.Last is null ? 0 : HasLast);
         writer.WriteByte((byte)flags);
         if (response.Configuration is { } configuration)
-            ConfigurationCodec.Write(writer, new ConfigurationRecord(configuration));
+            ConfigurationCodec.WriteForTool(writer, new ConfigurationRecord(configuration));
         writer.WriteSigned(response.WallMs);
         writer.WriteSigned(response.KeyCount);
         RecoveryCodec.Write(writer, response.Records);

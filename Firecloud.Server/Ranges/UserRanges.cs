@@ -9,6 +9,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Server.Ranges;
 
@@ -216,10 +217,13 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <summary>Deletes the keys of a range in order, until the range ends, the limit is reached or a step fails.</summary>
     /// <param name="interval">The keys to delete.</param>
     /// <param name="limit">The maximum number of keys to delete, which also bounds the number of pages that are read.</param>
-    public Task<RangeDeletion> DeleteAsync(KeyInterval interval, long limit)
+    /// <param name="needsCount">False if the caller ignores the number of deleted keys, which may then be too low.</param>
+    public async Task<RangeDeletion> DeleteAsync(KeyInterval interval, long limit, bool needsCount = true)
     {
+        if (limit == NoLimit && await TryDeleteAtOnceAsync(interval, needsCount) is { } deletion)
+            return deletion;
         var pages = ReadResponsesAsync(CreateRequest(interval, RangeExtent.Keys) with { Limit = MaxDeletionPageKeys }, limit);
-        return PrefixDeletion.DeletePagesAsync(
+        return await PrefixDeletion.DeletePagesAsync(
             interval,
             pages,
             ClientOperations.Delete, // Not a blind write, so that two concurrent commands cannot both count the same key.
@@ -227,6 +231,30 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
             new ProgressStep("delete", null),
             cancellationToken
         );
+    }
+
+    // Returns null if the keys must be deleted individually.
+    private async Task<RangeDeletion?> TryDeleteAtOnceAsync(KeyInterval names, bool needsCount)
+    {
+        if (node.Configuration.Placement.HasOtherCells || !node.HaveAllMembersSupported(DeletedRanges.FirstVersion))
+            return null;
+        long count;
+        try
+        {
+            count = needsCount
+                ? (await CountAsync(names, NoLimit, RangeExtent.Large)).Count
+                : (await ReadKeysAsync(names, PrefixDeletion.MinKeysAtOnce)).Count;
+        }
+        catch (RangeRefusedException e)
+        {
+            return new RangeDeletion(Deleted: 0, names, e.Result);
+        }
+        if (count < PrefixDeletion.MinKeysAtOnce)
+            return null;
+        var operation = RangeDeletionCodec.CreateOperation([.. Scope.GetParts(DatabaseKeys.ToKeys(Database ?? 0, names))]);
+        var call = new PendingCall(ConfigurationRecord.Key, operation, node.Settings.RequestTimeoutMs) { Flow = Flow };
+        node.Submit([call]);
+        return RangeDeletion.FromResult(await call.Task.WaitAsync(cancellationToken), names, count);
     }
 
     private static RangeResponse ThrowIfRefused(RangeResponse page) =>

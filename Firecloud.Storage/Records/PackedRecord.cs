@@ -54,8 +54,8 @@ internal static class PackedRecord
         var version = reader.ReadVersion();
         _ = reader.ReadRequestId();
         var value = reader.ReadSpan();
-        var digest = MerkleTree.ComputeDigest(key, version, value, ValueKind.String, isTombstone: false, expiresAt: 0);
-        return new RecordMetadata(version, digest)
+        var valueHash = MerkleTree.HashValue(value, ValueKind.String);
+        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, valueHash, expiresAt: 0))
         {
             IsUnaccepted = isUnaccepted,
             ValueBytes = value.Length,

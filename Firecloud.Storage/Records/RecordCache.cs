@@ -41,6 +41,8 @@ internal sealed class RecordCache(int bytes)
     // The write position only increases. It starts above 0 because the index uses position 0 to mark an unused entry.
     private long _writePosition = UnitBytes;
 
+    private int MaxRecordBytes => Math.Max(1024, _log.Length / MinRecordsInLog);
+
     /// <summary>Gets the latest record of a key. Returns false if the key is not cached.</summary>
     public bool TryGet(Key key, out StoredRecord stored)
     {
@@ -68,26 +70,27 @@ internal sealed class RecordCache(int bytes)
     /// <param name="metadata">The metadata of the record if the caller has already computed it.</param>
     public void Set(Key key, in StoredRecord stored, in RecordMetadata? metadata = null)
     {
-        ref var slot = ref FindSlot(key);
-        _writer.Reset();
-        _writer.WriteKey(key);
-        var maxBytes = Math.Max(1024, _log.Length / MinRecordsInLog);
         // Cache only the metadata of large records and of B-tree pages. Readers have their own page cache, and deleting a page
         // needs only the metadata.
-        if (stored.Record.Exists && (Batching.SizeOf(key, stored.Record) > maxBytes || PageKeys.Contains(key.Span)))
-            WriteMetadata(metadata ?? RecordMetadata.From(key, stored));
-        else if (stored.Record.Exists)
-            RecordCodec.Write(_writer, stored);
-        if (_writer.Length > 2 * maxBytes) // The key itself is too long.
+        if (stored.Record.Exists && (Batching.SizeOf(key, stored.Record) > MaxRecordBytes || PageKeys.Contains(key.Span)))
         {
-            Remove(key);
+            SetMetadata(key, metadata ?? RecordMetadata.From(key, stored));
             return;
         }
-        var entrySize = GetEntrySize(_writer.Length);
-        if (!IsLiveEntry(slot, key) || GetEntrySize(GetEntry(slot.Position).Length) < entrySize)
-            slot = new Slot(key.Hash, Allocate(entrySize));
-        BinaryPrimitives.WriteInt32LittleEndian(GetSpan(slot.Position), _writer.Length);
-        _writer.WrittenSpan.CopyTo(GetSpan(slot.Position)[HeaderBytes..]);
+        _writer.Reset();
+        _writer.WriteKey(key);
+        if (stored.Record.Exists)
+            RecordCodec.Write(_writer, stored);
+        AddEntry(key);
+    }
+
+    /// <summary>Caches only the metadata of the latest record of a key. The record must exist.</summary>
+    public void SetMetadata(Key key, in RecordMetadata metadata)
+    {
+        _writer.Reset();
+        _writer.WriteKey(key);
+        WriteMetadata(metadata);
+        AddEntry(key);
     }
 
     public void Remove(Key key)
@@ -95,6 +98,21 @@ internal sealed class RecordCache(int bytes)
         ref var slot = ref FindSlot(key);
         if (slot.Hash == key.Hash)
             slot = default;
+    }
+
+    private void AddEntry(Key key)
+    {
+        if (_writer.Length > 2 * MaxRecordBytes) // The key itself is too long.
+        {
+            Remove(key);
+            return;
+        }
+        ref var slot = ref FindSlot(key);
+        var entrySize = GetEntrySize(_writer.Length);
+        if (!IsLiveEntry(slot, key) || GetEntrySize(GetEntry(slot.Position).Length) < entrySize)
+            slot = new Slot(key.Hash, Allocate(entrySize));
+        BinaryPrimitives.WriteInt32LittleEndian(GetSpan(slot.Position), _writer.Length);
+        _writer.WrittenSpan.CopyTo(GetSpan(slot.Position)[HeaderBytes..]);
     }
 
     private void WriteMetadata(in RecordMetadata metadata)

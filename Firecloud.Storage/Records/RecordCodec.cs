@@ -56,7 +56,11 @@ internal static class RecordCodec
     }
 
     /// <exception cref="MalformedBytesException">The bytes are not a valid record.</exception>
-    public static StoredRecord Read(ref ByteReader reader)
+    public static StoredRecord Read(ref ByteReader reader) => Read(ref reader, RecordParts.All);
+
+    /// <summary>Decodes some parts of a record. Unless it decodes all, it consumes the rest of the input.</summary>
+    /// <exception cref="MalformedBytesException">The bytes are not a valid record.</exception>
+    public static StoredRecord Read(ref ByteReader reader, RecordParts parts)
     {
         var flags = (RecordFlags)reader.ReadByte();
         if (!Has(RecordFlags.Exists))
@@ -65,23 +69,33 @@ internal static class RecordCodec
         if (version.IsNone)
             throw new MalformedBytesException("The stored record has no version.");
         var extension = Has(RecordFlags.Extended) ? RecordExtension.Read(ref reader) : default;
+        var modified = Has(RecordFlags.ModifiedDiffers) ? reader.ReadVersion() : version;
+        var value = Has(RecordFlags.Value) ? reader.ReadSpan() : default;
+        // Format 13 has stored large values in the row. They are returned, so that the caller sees what the read has cost.
+        var isUnread = parts == RecordParts.Header && value.Length < RocksTuning.MinBlobBytes;
         var leaseMs = 0L;
+        var hasHistory = parts == RecordParts.All;
         var record = new Record
         {
             Version = version,
-            Modified = Has(RecordFlags.ModifiedDiffers) ? reader.ReadVersion() : version,
-            Value = Has(RecordFlags.Value) ? reader.ReadBytes() : null,
+            Modified = modified,
+            Value =
+                !Has(RecordFlags.Value) ? null
+                : isUnread ? []
+                : value.ToArray(),
             ExpiresAt = Has(RecordFlags.Expires) ? reader.ReadExpiry(out leaseMs) : 0,
             LeaseMs = leaseMs,
-            KeepsPrevious = Has(RecordFlags.KeepsPrevious),
-            Previous = Has(RecordFlags.Previous) ? reader.ReadBytes() : null,
+            KeepsPrevious = hasHistory && Has(RecordFlags.KeepsPrevious),
+            Previous = hasHistory && Has(RecordFlags.Previous) ? reader.ReadBytes() : null,
             ValueKind = extension.ValueKind,
             PreviousKind = extension.PreviousKind,
             Lock = extension.Lock,
             Acquired = extension.Acquired,
-            PackedDedupList = PackedDedupList.Read(ref reader),
+            PackedDedupList = hasHistory ? PackedDedupList.Read(ref reader) : default,
         };
-        return new StoredRecord(record, Has(RecordFlags.Unaccepted));
+        if (!hasHistory)
+            reader = default;
+        return new StoredRecord(record, Has(RecordFlags.Unaccepted)) { UnreadBytes = isUnread ? value.Length : 0 };
 
         bool Has(RecordFlags flag) => (flags & flag) != 0;
     }
@@ -97,7 +111,8 @@ internal static class RecordCodec
         var value = isAbsent ? default : reader.ReadSpan();
         var expiresAt = (flags & RecordFlags.Expires) != 0 ? reader.ReadExpiry(out _) : 0;
         var previous = (flags & RecordFlags.Previous) != 0 ? reader.ReadSpan() : default;
-        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, value, kind, isAbsent, expiresAt))
+        var valueHash = isAbsent ? 0 : MerkleTree.HashValue(value, kind);
+        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, valueHash, expiresAt))
         {
             IsUnaccepted = (flags & RecordFlags.Unaccepted) != 0,
             Modified = modified,

@@ -430,7 +430,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
             return;
         }
         Assert.Equal(ReplicaOperation.Prepare, item.Operation);
-        Assert.Contains(item.Key, LogSlots.Keys);
+        Assert.True(Placement.IsLocal(item.Key)); // The log slots and the configuration.
         RespondWith(Record.None, item, from: [member]);
     }
 

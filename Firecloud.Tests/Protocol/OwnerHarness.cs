@@ -68,6 +68,8 @@ internal sealed class ReplicaSet
 /// <summary>A test harness for the proposer of one coordinator.</summary>
 internal class OwnerHarness
 {
+    private const int ConfigurationKeys = 1;
+
     /// <summary>The limits of a node with the default settings.</summary>
     public static readonly ProposerLimits ProductionLimits = new(65_536, 100_000, 16_384, 500, 30, 2000, 5000)
     {
@@ -114,10 +116,14 @@ internal class OwnerHarness
     public Ballot Ballot { get; private set; }
 
     /// <summary>Gets the number of keys that an owner has cached in addition to the log slots.</summary>
-    public int CachedKeyCount => Proposer.CachedKeyCount - Proposer.Context.Limits.LogSlots;
+    public int CachedKeyCount => Proposer.CachedKeyCount - Proposer.Context.Limits.LogSlots - ConfigurationKeys;
 
     /// <summary>Returns limits whose cache holds the given number of keys in addition to the log slots.</summary>
-    public static ProposerLimits LimitsWithCache(int keys) => Limits with { MaxCachedKeys = keys + Limits.LogSlots };
+    public static ProposerLimits LimitsWithCache(int keys) =>
+        Limits with
+        {
+            MaxCachedKeys = keys + Limits.LogSlots + ConfigurationKeys,
+        };
 
     public Reply? ReplyTo(ulong number) => Replies.LastOrDefault(r => r.Id == Make.Id(number));
 

@@ -55,8 +55,8 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", "v"));
         var pairs = Enumerable.Range(0, 20).SelectMany(i => new[] { $"k{i}", "v" }).ToArray();
-        var response = await client.ExecuteAsync(["MSET", .. pairs]);
-        Assert.StartsWith("-BUSY MSET: ", response, StringComparison.Ordinal);
+        var response = await client.ExecuteAsync(["MSETNX", .. pairs]); // MSET needs only one request.
+        Assert.StartsWith("-BUSY MSETNX: ", response, StringComparison.Ordinal);
         var keys = Enumerable.Range(0, 20).Select(i => $"k{i}").ToArray();
         foreach (var key in keys)
             Assert.Equal(":0", await ExistsAsync(key));

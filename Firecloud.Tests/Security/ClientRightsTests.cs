@@ -59,6 +59,24 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         Assert.Equal("v"u8.ToArray(), (await fixture.Cluster.GetAsync(1, "private")).Value);
     }
 
+    [Theory]
+    [InlineData("app", false)]
+    [InlineData("private", false)]
+    [InlineData("\0", false)]
+    [InlineData("app:own", true)]
+    public async Task Node_denies_the_deletion_of_a_range_in_which_the_client_may_not_write_every_key(
+        string prefix,
+        bool isReader
+    )
+    {
+        var deletion = RangeDeletionCodec.CreateOperation([KeyInterval.ForPrefix(Make.Bytes(prefix))]);
+        var store = (isReader ? fixture.Reader : App).Operations;
+
+        var results = await store.RunBatchAsync([(ConfigurationRecord.Key.Bytes, deletion)], Timeout, isInternal: true, default);
+
+        Assert.Equal(RefusalCode.PermissionDenied, results[0].Reason);
+    }
+
     [Fact]
     public async Task Node_checks_access_rights_for_every_key_of_a_atomic_read()
     {

@@ -49,7 +49,7 @@ public sealed class GoldenRowsTests : IDisposable
         "E 8000000000000003000000022A66756C6C 64FA50DEE975F6DF ",
         "F 0000000108 8AE7A0E8B324B10E A3C68C3B45BFABEC0103",
         "F 000000022A B4C12D41B51F3204 231ECC88F38C33E30103",
-        "H  CAABD2AECC232AC2 0D0104040201010101020304050607080200000000000000020203000000000000000400000000000000",
+        "H  D11862AFE4DFCD22 0E0104040201010101020304050607080200000000000000020203000000000000000400000000000000",
         "J 0000000000 CFE1BF5E07A3B04B 0201DA01ED65DC08E8AE254A01",
         "J 0000000100 DE05611C4A745446 0301535D2F148F3714C95501",
         "K 0000000108706C61696E 2E12A009CF62E424 ",
@@ -99,6 +99,23 @@ public sealed class GoldenRowsTests : IDisposable
                 rows.Add(FormatRow(row.Key(), row.Value()));
         });
         Assert.True(Golden.SequenceEqual(rows), $"The rows have changed to:\n{string.Join('\n', rows)}");
+    }
+
+    [Fact]
+    public async Task Large_value_and_its_record_match_the_golden_bytes()
+    {
+        using (var store = _fixture.Open())
+        {
+            StoreFixture.Put(store, new Key("k"), new Record { Version = Version, Value = new byte[(32 << 10) + 2] });
+            await store.SyncAsync();
+        }
+        string[] rows = ["Ak", "Bk\0\0\0\u0001"];
+        string[] golden =
+        [
+            "0F8BA3B7A8E518C900828002A531471D4CEABCE500DBBFD88DC09DF3A584B2A0A2B7D20B532101AC0202010203040506070805000000",
+            "84B2A0A2B7D20B530000",
+        ];
+        _fixture.ModifyDatabase(db => Assert.Equal(golden, rows.Select(row => Convert.ToHexString(db.Get(Make.Bytes(row))))));
     }
 
     [Fact]

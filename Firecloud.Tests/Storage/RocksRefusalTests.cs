@@ -83,7 +83,7 @@ public sealed class RocksRefusalTests : IDisposable
 
     [Theory]
     [InlineData(1)]
-    [InlineData(RocksLayout.Format - 1)]
+    [InlineData(RocksLayout.MinFormat - 1)]
     [InlineData(RocksLayout.Format + 1)]
     public void Store_refuses_an_unsupported_format_and_leaves_the_directory_unmodified(ulong format)
     {
@@ -103,7 +103,7 @@ public sealed class RocksRefusalTests : IDisposable
                 : "To keep the data, start the version of Firecloud that wrote the directory, run "
                     + "'firecloud backup', and run 'firecloud restore' against a new cluster with empty data directories.";
         AssertRefusedAndUnmodified(
-            $"The data directory {_fixture.DataDirectory} has storage format {format}, but this program supports only format 13. "
+            $"The data directory {_fixture.DataDirectory} has storage format {format}, but this program supports only formats 13 to 14. "
                 + $"Nothing was changed. {remedy}"
         );
     }

@@ -178,7 +178,7 @@ public sealed class StoreDirectoryTests : IDisposable
         if (exists)
             Directory.CreateDirectory(directory);
         _fixture.Open(_fixture.Options with { DataDirectory = directory });
-        Assert.Equal([directory, parent, grandparent], DurableFiles.SyncedDirectories.Take(3));
+        Assert.Equal([directory, parent, grandparent], DurableFiles.SyncedDirectories.Distinct().Take(3));
     }
 
     [Fact]

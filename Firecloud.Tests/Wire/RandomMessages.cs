@@ -220,7 +220,7 @@ internal sealed class RandomMessages(Random random)
                 {
                     var result = Any<ResultKind>();
                     var reason = result == ResultKind.Refused ? Any(except: RefusalCode.None) : 0;
-                    var kind = Any(except: OperationKind.Snapshot);
+                    var kind = Any(OperationKind.Snapshot, OperationKind.DeleteRange);
                     return new CompletedRequest(kind, result, reason, random.Next());
                 })
             ),

@@ -81,6 +81,7 @@ internal sealed class CellOwner(ProposerContext context, CommitLog log)
         TakeBallot(shard);
         TakeBallot(log.Owner);
         log.Load();
+        context.Deleter.Load();
         for (var other = 0; other < context.Configuration.Shards; other++)
         {
             if (log.Placement.Opens(other))
@@ -98,6 +99,7 @@ internal sealed class CellOwner(ProposerContext context, CommitLog log)
             return;
         log.Owner.ReleaseBallot(unsentStatus);
         log.Abandon(unsentStatus);
+        context.Deleter.Abandon(unsentStatus);
         foreach (var shard in context.OwnedShards)
             shard.ReleaseBallot(unsentStatus);
         _openings.Clear();
@@ -134,6 +136,8 @@ internal sealed class CellOwner(ProposerContext context, CommitLog log)
                 opening.Owner.Become(ShardState.ConfirmingLog);
                 opening.Confirm = logConfirm ??= context.Calls.StartConfirm(log.Owner);
             }
+            if (!context.Deleter.IsDecided)
+                continue;
             if (opening is { Owner.State: ShardState.ConfirmingLog, Confirm.IsDone: true } && !log.IsWriting(opening.Confirm))
             {
                 opening.Owner.Become(ShardState.Replaying);

@@ -37,7 +37,7 @@ internal sealed class CommitLog(ProposerContext context)
     public Placement Placement { get; } = context.Configuration.Placement;
 
     /// <summary>Gets a value indicating whether <see cref="Advance"/> will have no work until the next request.</summary>
-    public bool IsIdle => context.Cell.IsIdle && context.Marks.IsIdle && !HasUnlogged && IsEmpty;
+    public bool IsIdle => context.Cell.IsIdle && context.Marks.IsIdle && !context.Deleter.IsActive && !HasUnlogged && IsEmpty;
 
     public bool IsLoaded => _slots.TrueForAll(slot => slot.IsLoaded);
 
@@ -96,6 +96,7 @@ internal sealed class CommitLog(ProposerContext context)
     {
         // A commit that arrives while the writes of the previous one are being stored indicates that a third one will follow.
         _expectsCommit = context.NowMs < _lastChosenMs + ProposerOutbox.MaxDeferralMs && _slots.Exists(slot => !slot.IsFree);
+        commit.ClaimKeys();
         Enqueue(commit);
     }
 
@@ -122,6 +123,7 @@ internal sealed class CommitLog(ProposerContext context)
             if (slot.Advance(context.NowMs))
                 Complete(slot);
         }
+        context.Deleter.Advance();
         context.Cell.Advance();
         context.Marks.Advance();
         for (var count = _settling.Count; count > 0; count--)
@@ -136,7 +138,7 @@ internal sealed class CommitLog(ProposerContext context)
         {
             if (
                 slot is { IsFree: true, IsClear: false }
-                && (Placement.IsLogPaused || context.NowMs >= slot.ChosenMs + ClearAfterMs)
+                && (Placement.IsLogPaused || context.Deleter.IsActive || context.NowMs >= slot.ChosenMs + ClearAfterMs)
             )
                 slot.Write([]);
         }

@@ -94,10 +94,13 @@ internal sealed class KeyState(Key key, KeyCache cache)
     public MemoryLock? MemoryLock { get; set; }
 
     /// <summary>Gets the key's transaction lock of either kind, or null.</summary>
-    public TransactionLock? Lock => MemoryLock?.Lock ?? Latest!.Lock;
+    public TransactionLock? Lock => MemoryLock?.Lock ?? Latest?.Lock;
 
     /// <summary>Gets or sets a value indicating whether a commit that writes the key is being logged.</summary>
     public bool IsCommitting { get; set; }
+
+    /// <summary>Gets or sets the claim of the last blind commit that will write the key, or null if there is none.</summary>
+    public KeyClaim? Claim { get; set; }
 
     /// <summary>Gets or sets the number of commits that have read the key and are being logged.</summary>
     public int CommittingReaders { get; set; }
@@ -151,8 +154,10 @@ internal sealed class KeyState(Key key, KeyCache cache)
         || _waiting is { Count: > 0 }
         || DeferredReplies.Count > 0
         || LockQueue is not null
-        || IsCommitting
-        || CommittingReaders > 0;
+        || AwaitsCommit;
+
+    /// <summary>Gets a value indicating whether a commit that reads or writes the key keeps other writes from it.</summary>
+    public bool AwaitsCommit => IsCommitting || CommittingReaders > 0 || Claim is not null;
 
     /// <summary>Gets a value indicating whether a write is in flight or a tombstone is awaiting its purge.</summary>
     public bool HasUnfinishedWrites => InFlight.Count > 0 || LastAccept is { Record.IsTombstone: true };

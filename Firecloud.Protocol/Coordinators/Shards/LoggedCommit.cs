@@ -18,6 +18,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     private readonly Record _slotRecord = slot.Latest!;
     private readonly CommitRecord? _commit = pending.Request.DecodeCommit();
     private readonly List<HeldKey> _held = [];
+    private KeyClaim? _claim;
     private RecordVersion _slotVersion;
     private ReplyStatus? _settlementFailure;
     private int _delayMs;
@@ -32,11 +33,14 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
 
     public bool WritesInto(RangeMark mark) => _commit?.Writes.Any(write => mark.Covers(write.Key)) == true;
 
+    /// <summary>Claims the keys if the commit is blind. Without the claim, such a commit fails its validation.</summary>
+    public void ClaimKeys() => _claim = _commit is { IsBlind: true } ? KeyClaim.TryCreate(context, pending, _commit) : null;
+
     /// <summary>Starts to settle the keys that the transaction has tried to write but left unchanged.</summary>
     /// <returns>False if the commit must wait, and the caller must call this method again.</returns>
     public bool TrySettle(CommitLog log)
     {
-        if (_commit is not null && context.Marks.Holds.Delays(_commit))
+        if (_claim?.CheckTurn() == false || (_commit is not null && context.Marks.Holds.Delays(_commit)))
             return false;
         var isSettled = true;
         for (var i = 0; i < _commit?.SettledReadCount && _settlementFailure is null; i++)
@@ -77,21 +81,21 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
     /// <summary>Starts the writes of the keys. A shard that has been lost meanwhile replays its writes instead.</summary>
     public void Apply()
     {
-        foreach (var (_, state, write, request) in _held)
+        foreach (var (owner, state, write, request) in _held)
         {
-            if (write is null || state.Latest is null)
+            if (write is null || write.Record.Version.Ballot != owner.Ballot)
                 continue;
             if (state != slot)
                 _delayMs = Math.Max(_delayMs, Throttle(state, write.Record));
             context.Node.History.OnWritten(
                 state.Key,
                 pending.Request,
-                request!.Scope,
+                _claim is null ? request!.Scope : WriteScope.Replaces,
                 state.Latest,
                 storesRecord: true,
                 context.NowMs
             );
-            write.Owner.AcceptLogged(state, write.Record, request, write.DeltaBase);
+            write.Owner.AcceptLogged(state, write.Record, request!, write.DeltaBase);
             write.Track(state);
         }
         if (_delayMs > 0)
@@ -139,6 +143,8 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
 
     private bool TryHoldKeys(CommitLog log, CommitRecord commit)
     {
+        if (commit.IsBlind)
+            return TryHoldClaimedKeys(commit);
         foreach (var write in commit.Writes)
         {
             var owner = log.GetOwner(write.Key);
@@ -147,12 +153,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
             // The write has the version of its lock, so it cannot follow the rewrite that has settled the key.
             if (state.BeforeSettlement is not null && state.Latest!.Version > write.Version)
                 return false;
-            var decision = Decision.Write(write.Value, write.ExpiresAt, false) with
-            {
-                ValueKind = write.ValueKind,
-                LeaseMs = write.LeaseMs,
-            };
-            Hold(owner, state, write.Version, state.MemoryLock!.Request, decision);
+            Hold(owner, state, write.Version, state.MemoryLock!.Request, write.ToDecision());
         }
         for (var i = 0; i < commit.Reads.Count; i++)
         {
@@ -163,12 +164,27 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
             if (i < commit.SettledReadCount && !owner.Settler.IsSettled(state))
                 return false;
             // Overlapping readers must not starve a writer that waits for the key.
-            if (state is not { Lock: null, LockQueue: null } && !HasLock(state, version))
+            if (state is not { Lock: null, LockQueue: null, Claim: null } && !HasLock(state, version))
                 return false;
             if (i < commit.SettledReadCount)
                 owner.OnSettled(state, pending.Request, state.MemoryLock?.Request.Scope ?? WriteScope.Unknown);
             state.CommittingReaders++;
             _held.Add(new HeldKey(owner, state, null, null));
+        }
+        return true;
+    }
+
+    // The versions are assigned only now, so that they exceed the read version of everyone who has seen the previous values.
+    private bool TryHoldClaimedKeys(CommitRecord commit)
+    {
+        if (_claim is not { IsLost: false })
+            return false;
+        for (var i = 0; i < commit.Writes.Count; i++)
+        {
+            var (owner, state) = _claim[i];
+            if (state.Latest is not null)
+                owner.ExpireIfDue(state); // The change logs report an expiration by its tombstone.
+            Hold(owner, state, owner.NextVersion(), pending.Request, commit.Writes[i].ToDecision());
         }
         return true;
     }
@@ -188,7 +204,8 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
 
     private void Hold(ShardOwner owner, KeyState state, RecordVersion version, Request request, in Decision decision)
     {
-        var record = state.Latest!.Apply(version, request.Id, decision);
+        var record = state.Latest?.Apply(version, request.Id, decision)
+            ?? context.Rules.AtMostOnce.CreateBlindWriteRecord(version, request.Id, decision);
         var write = new LoggedWrite(owner, state.Key, record) { DeltaBase = state.DeltaBase };
         Invariant.That(owner.IsOpen && !state.IsCommitting);
         context.Outbox.BeforeWrite(state);
@@ -210,6 +227,7 @@ internal sealed class LoggedCommit(ProposerContext context, ShardOwner slotOwner
             if (removesLocks && IsLockedByThis(state))
                 state.MemoryLock = null;
         }
+        _claim?.Release();
         foreach (var held in _held)
             held.Owner.Transactions.Resume(held.State);
     }

@@ -41,6 +41,7 @@ internal sealed class ProposerContext
         Log = new CommitLog(this);
         Cell = new CellOwner(this, Log);
         Marks = new RangeMarks(this);
+        Deleter = new RangeDeleter(this);
         DeferredReplies = new DeferredReplyQueue(this);
         Agreement = new AgreementCheck(this);
         HandOvers = new HandOverTracker(this);
@@ -111,6 +112,8 @@ internal sealed class ProposerContext
     public CellOwner Cell { get; }
 
     public RangeMarks Marks { get; }
+
+    public RangeDeleter Deleter { get; }
 
     public IEnumerable<ShardOwner> OwnedShards => _shards.OfType<ShardOwner>().Where(shard => shard.IsOwner);
 

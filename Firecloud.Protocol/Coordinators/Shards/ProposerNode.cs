@@ -35,6 +35,12 @@ internal sealed class ProposerNode
     /// <summary>Gets the time from which a time to live is measured, in Unix milliseconds.</summary>
     public long LatestWallMs => WallMs + ClockUncertaintyMs;
 
+    /// <summary>Gets or sets a function that returns true if all members can decode deleted ranges.</summary>
+    public Func<bool> MayDeleteRanges { get; set; } = () => false;
+
+    /// <summary>Gets or sets the monotonic time at which this node last started to delete a range, in milliseconds.</summary>
+    public long LastRangeDeletionMs { get; set; } = long.MinValue;
+
     public LeaseClock Leases { get; } = new();
 
     public WriteHistory History { get; }

@@ -41,7 +41,7 @@ internal sealed class ShardKeys(KeyCache cache, Rules rules)
     {
         if (!Contains(state))
             return true;
-        if (!rules.KeyCache.CanEvict(state.HasWaitingRequests, state.HasUnfinishedWrites) || LogSlots.Contains(state.Key))
+        if (!rules.KeyCache.CanEvict(state.HasWaitingRequests, state.HasUnfinishedWrites) || Placement.IsLocal(state.Key))
             return false;
         Remove(state);
         return true;

@@ -101,6 +101,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             context.HandOvers.Hold(request, origin);
             return;
         }
+        if (context.Deleter.Delays(request))
+        {
+            context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.Busy));
+            return;
+        }
         var minBallot = context.Rules.AtMostOnce.GetMinBallot(_reorderedAttempts.Track(request, Ballot));
         if (minBallot.Epoch > context.Configuration.Epoch)
         {
@@ -295,7 +300,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (!IsOpen)
             return null;
         var state = _keys.GetOrAdd(key);
-        if (state.PendingPrepare is not null || state.InFlight.Count > 0 || state.IsCommitting || state.CommittingReaders > 0)
+        if (state.PendingPrepare is not null || state.InFlight.Count > 0 || state.AwaitsCommit)
             return null; // The replica will report the key again.
         state.NeedsExpiryCheck = true;
         if (state.Latest is null)
@@ -314,8 +319,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         var isCurrentBallot = IsOwner && call.Record.Version.Ballot == Ballot;
         var isNewest = isCurrentBallot && _keys.Contains(call.State) && call.State.Latest == call.Record;
-        // The commit log keeps using the states of its slots.
-        if (isNewest && call.State is { IsIdle: true, MemoryLock: null } && !LogSlots.Contains(call.State.Key))
+        // The owner keeps using the states of the log slots and of the configuration.
+        if (isNewest && call.State is { IsIdle: true, MemoryLock: null } && !Placement.IsLocal(call.State.Key))
             _keys.Remove(call.State);
         return isNewest;
     }
@@ -373,6 +378,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // order.
         if (state.Latest is not null && state.PendingPrepare is null)
             ExecuteCached(state, pendingOperation);
+        else if (state.Claim is not null)
+            Transactions.Enqueue(state, pendingOperation); // Loading the key could start a rewrite that supersedes the commit.
         else if (CanWriteBlindly(state, pendingOperation))
             AcceptBlind(state, pendingOperation);
         else
@@ -421,6 +428,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             return;
         else if (Transactions.TryBlock(state, pendingOperation) || TryRejectAsOvertaken(state, pendingOperation))
             return;
+        else if (operation.Kind == OperationKind.DeleteRange && context.Deleter.TryStart(pendingOperation))
+            return;
+        else if (operation.Kind == OperationKind.Commit && context.Deleter.IsActive) // The log must stay empty.
+            context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(request, ReplyStatus.Busy));
         else if (operation.Kind == OperationKind.Commit && pendingOperation.IsFirstAttempt)
             context.Log.Add(new LoggedCommit(context, this, state, pendingOperation));
         else if (operation.Kind == OperationKind.Snapshot && state.Lock is not null)
@@ -610,6 +621,13 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (pendingOperation is { IsFirstAttempt: false } retry)
             state.AddToHistory(new DedupEntry(retry.Request.Id, record.Version, decision.Outcome, decision.Number));
         StartAccept(state, record, pendingOperation, decision, CreateDelta(record, state.DeltaBase)).DelayMs = delayMs;
+    }
+
+    /// <summary>Starts the write of a request that learns its result only from a retry.</summary>
+    public void AcceptWithoutReply(KeyState state, Record record, Request request)
+    {
+        context.ContendedKeys.OnWrite(this, state, record, request, context.NowMs);
+        StartAccept(state, record, null, default, delta: null);
     }
 
     /// <summary>Starts the write of a log slot.</summary>

@@ -159,11 +159,29 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         return TryRejectAsConflict(pending, held) || Enqueue(state, pending);
     }
 
+    /// <summary>Queues a request until its key is free, or rejects it if too many are waiting. Returns true.</summary>
+    public bool Enqueue(KeyState state, PendingOperation pending)
+    {
+        var held = state.Lock;
+        if (!context.LockWaits.CanAdd(state.LockQueue, pending))
+        {
+            // An overdue lock is normally reported by its wait queue, but this key has none, so report it here. Other locks are
+            // not reported, or any client could abort transactions by filling the lock wait table.
+            if (state.LockQueue is null && held is not null)
+                context.LockWaits.ReportIfOverdue(state, held, pending.PrincipalTag, context.NowMs);
+            return Reply(pending, ReplyStatus.Busy);
+        }
+        state.LockQueue ??= new LockQueue(this, state) { ResolveAtMs = held is null ? 0 : GetResolveAtMs(state, held) };
+        context.LockWaits.Add(state.LockQueue, pending, context.NowMs);
+        context.Node.TransactionCounters.LockWaits++;
+        return Reply(pending, ReplyStatus.Waiting);
+    }
+
     /// <summary>Reports an overdue lock, and refuses the requests that have waited too long.</summary>
     public void OnTick(LockQueue queue, long nowMs)
     {
         var held = queue.State.Lock;
-        if (held is null && queue.State is { IsCommitting: false, CommittingReaders: 0 })
+        if (held is null && !queue.State.AwaitsCommit)
         {
             Resume(queue);
             return;
@@ -192,7 +210,9 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
 
     // A commit waits for no key, so waiting for a commit cannot deadlock. Reading an expired value would write its tombstone.
     private bool WaitsForCommit(KeyState state, Operation operation) =>
-        state.IsCommitting || (state.CommittingReaders > 0 && (!operation.IsRead || owner.IsExpired(state)));
+        state.IsCommitting
+        || (state.Claim is not null && operation.Kind == OperationKind.Peek)
+        || (state.AwaitsCommit && (!operation.IsRead || owner.IsExpired(state)));
 
     // The holder of a lock in memory has not committed, or else the key has its write. A get therefore need not wait.
     private TransactionLock? FindBlockingLock(KeyState state, Operation operation)
@@ -202,23 +222,6 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         if (state.MemoryLock is { } inMemory)
             return operation.IsGet && !owner.IsExpired(state) ? null : inMemory.Lock;
         return context.Rules.Transactions.IsBlocked(state.Latest!, operation) ? state.Latest!.Lock : null;
-    }
-
-    private bool Enqueue(KeyState state, PendingOperation pending)
-    {
-        var held = state.Lock;
-        if (!context.LockWaits.CanAdd(state.LockQueue, pending))
-        {
-            // An overdue lock is normally reported by its wait queue, but this key has none, so report it here. Other locks are
-            // not reported, or any client could abort transactions by filling the lock wait table.
-            if (state.LockQueue is null && held is not null)
-                context.LockWaits.ReportIfOverdue(state, held, pending.PrincipalTag, context.NowMs);
-            return Reply(pending, ReplyStatus.Busy);
-        }
-        state.LockQueue ??= new LockQueue(this, state) { ResolveAtMs = held is null ? 0 : GetResolveAtMs(state, held) };
-        context.LockWaits.Add(state.LockQueue, pending, context.NowMs);
-        context.Node.TransactionCounters.LockWaits++;
-        return Reply(pending, ReplyStatus.Waiting);
     }
 
     // Returns the time at which to report a lock as overdue. A long timeout is measured from the start of the lock, because
@@ -231,6 +234,11 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     private void Resume(LockQueue queue)
     {
         var state = queue.State;
+        if (state.Latest is null)
+        {
+            LoadUnlessClaimed(queue);
+            return;
+        }
         if (context.Marks.Holds.Affects(state))
             queue.Waiters.ForEach(waiter => context.Marks.Holds.TryExempt(state, waiter.Pending.Request.Operation));
         context.LockWaits.Take(queue, (pending, _) =>
@@ -251,6 +259,17 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             return true;
         });
         queue.ResolveAtMs = context.NowMs + (state.Lock?.TimeoutMs ?? 0);
+    }
+
+    // A blind commit that has failed leaves its uncached keys unknown.
+    private void LoadUnlessClaimed(LockQueue queue)
+    {
+        if (queue.State.Claim is null)
+            context.LockWaits.Take(queue, (pending, _) =>
+            {
+                owner.Loader.Wait(queue.State, pending);
+                return true;
+            });
     }
 
     // The snapshot may be waiting for another lock of the same transaction, which therefore must not wait for the snapshot.

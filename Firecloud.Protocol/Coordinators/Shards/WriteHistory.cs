@@ -114,6 +114,9 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         }
     }
 
+    /// <summary>Returns true if a write of a key may be on its way back to its gateway, and must not be overtaken.</summary>
+    public bool IsReturned(Key key) => _returnedKeys.Count > 0 && _returnedKeys.Contains(key);
+
     /// <summary>Returns the writes that a request's gateway must examine first, or null if the request may execute.</summary>
     public LaterWrite? FindLaterWrite(Request request, int shard, Record record, long nowMs)
     {
@@ -124,7 +127,7 @@ internal sealed class WriteHistory(ulong boot, int maxCachedKeys, LeaseClock own
         // While a write is on its way back to its gateway, the writes behind it take the same detour, or they would overtake it.
         if (arrival.DepartureUs == 0)
         {
-            var mustFollow = _returnedKeys.Count > 0 && arrival.ClearedToken == 0 && _returnedKeys.Contains(request.Key);
+            var mustFollow = arrival.ClearedToken == 0 && IsReturned(request.Key);
             return mustFollow ? new LaterWrite(Token: -1, int.MaxValue) : null;
         }
         if (!IsTracked(request.Key) || FindLaterWrite(request, arrival, shard, record, nowMs) is not { } other)

@@ -30,23 +30,18 @@ internal sealed class MerkleTree
     /// <param name="hash">The persisted hash of the leaf.</param>
     internal void Restore(int leaf, ulong hash) => _leaves[leaf] = hash;
 
+    /// <summary>Computes the hash that stands for a value and its type in a digest. The hash is never 0.</summary>
+    internal static ulong HashValue(ReadOnlySpan<byte> value, ValueKind kind) =>
+        XxHash3.HashToUInt64(value, seed: 1 + (long)kind) | 1;
+
     /// <summary>Computes the digest that a record contributes to the hash of its leaf. The digest is never 0.</summary>
     /// <param name="key">The record's key.</param>
     /// <param name="version">The record's version.</param>
-    /// <param name="value">The record's value, which is empty for a tombstone.</param>
-    /// <param name="valueKind">The data type of the value.</param>
-    /// <param name="isTombstone">True if the record is a tombstone.</param>
+    /// <param name="valueHash">The result of <see cref="HashValue"/>, or 0 if the record has no value.</param>
     /// <param name="expiresAt">
     /// The record's expiration time in Unix milliseconds. It is included in the digest even for a tombstone.
     /// </param>
-    internal static ulong ComputeDigest(
-        Key key,
-        RecordVersion version,
-        ReadOnlySpan<byte> value,
-        ValueKind valueKind,
-        bool isTombstone,
-        long expiresAt
-    )
+    internal static ulong ComputeDigest(Key key, RecordVersion version, ulong valueHash, long expiresAt)
     {
         Span<byte> fixedPart = stackalloc byte[56];
         var ballot = version.Ballot;
@@ -56,7 +51,6 @@ internal sealed class MerkleTree
         BinaryPrimitives.WriteUInt64LittleEndian(fixedPart[16..], ballot.Round);
         BinaryPrimitives.WriteUInt64LittleEndian(fixedPart[24..], ballot.Boot);
         BinaryPrimitives.WriteUInt64LittleEndian(fixedPart[32..], version.Sequence);
-        var valueHash = isTombstone ? 0 : XxHash3.HashToUInt64(value, seed: 1 + (long)valueKind) | 1;
         BinaryPrimitives.WriteUInt64LittleEndian(fixedPart[40..], valueHash);
         BinaryPrimitives.WriteInt64LittleEndian(fixedPart[48..], expiresAt);
         return XxHash3.HashToUInt64(fixedPart) | 1;

@@ -51,6 +51,12 @@ internal enum OperationKind : byte
     /// its owner, and does not wait for a lock.
     /// </summary>
     Snapshot = 14,
+
+    /// <summary>
+    /// Deletes all keys of some intervals by starting an epoch. Its key is that of the configuration record. The outcome is
+    /// NotMatched if the caller must delete the keys individually.
+    /// </summary>
+    DeleteRange = 15,
 }
 
 /// <summary>
@@ -187,6 +193,9 @@ internal record Operation
     /// needs only one round trip.
     /// </summary>
     public bool IsBlind => Kind is OperationKind.Put or OperationKind.Delete && !ReturnsOld && Restore is null;
+
+    /// <summary>Gets a value indicating whether the operation is a put that depends on neither the record nor a clock.</summary>
+    public bool IsPlainPut => Kind == OperationKind.Put && IsBlind && ExpiresAt == 0;
 
     /// <summary>Gets a value indicating whether the operation removes and returns members of a set or a sorted set.</summary>
     public bool IsPop => ReturnsOld && Update?.Change == UpdateChange.EditCollection;
@@ -386,6 +395,8 @@ internal record Operation
             case OperationKind.Commit:
                 // Only a first attempt can commit, through the log. A retry stores its failure, which stops that attempt.
                 return Decision.NoChange(Outcome.NotMatched);
+            case OperationKind.DeleteRange:
+                return Decision.NoChange(Outcome.NotMatched); // RangeDeleter has declined the operation.
             case OperationKind.CompareVersionAndSet:
                 return record.VisibleVersion == ExpectedVersion ? ReplaceValue() : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.Increment:

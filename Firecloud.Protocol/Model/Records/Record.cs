@@ -242,7 +242,10 @@ internal sealed class Record
     /// type and expiration.
     /// </summary>
     /// <param name="key">The key of the record.</param>
-    internal ulong ComputeDigest(Key key) => MerkleTree.ComputeDigest(key, Version, Value, ValueKind, Value is null, ExpiresAt);
+    internal ulong ComputeDigest(Key key) => MerkleTree.ComputeDigest(key, Version, ComputeValueHash(), ExpiresAt);
+
+    /// <summary>Computes <see cref="MerkleTree.HashValue"/>, or returns 0 if the record has no value.</summary>
+    internal ulong ComputeValueHash() => Value is null ? 0 : MerkleTree.HashValue(Value, ValueKind);
 
     /// <summary>Returns the expiration time after a write that keeps the expiration, which restarts a sliding one.</summary>
     /// <param name="wallMs">The time of the write, in Unix milliseconds.</param>
@@ -479,6 +482,12 @@ internal readonly record struct StoredRecord(Record Record, bool IsUnaccepted)
     /// only the version.
     /// </summary>
     public bool IsValueOmitted { get; private init; }
+
+    /// <summary>
+    /// Gets the length of a value that the store has not read, or 0. The record then has an empty value. See
+    /// <c>RecordParts</c>.
+    /// </summary>
+    public int UnreadBytes { get; init; }
 
     /// <summary>Returns a copy of the record that contains only the version, with <see cref="IsValueOmitted"/> set.</summary>
     public StoredRecord WithoutValue() => new(new Record { Version = Record.Version }, IsUnaccepted) { IsValueOmitted = true };

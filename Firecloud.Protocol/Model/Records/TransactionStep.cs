@@ -75,13 +75,14 @@ internal sealed record TransactionStep
     /// </summary>
     /// <param name="slotVersion">The version that the commit slot must have.</param>
     /// <param name="commit">The encoded commit record.</param>
-    public static Operation CreateCommit(RecordVersion slotVersion, byte[] commit) =>
-        new()
-        {
-            Kind = OperationKind.Commit,
-            ExpectedVersion = slotVersion,
-            Value = commit,
-        };
+    /// <param name="isBlind">True if the record is <see cref="CommitRecord.IsBlind"/>.</param>
+    public static Operation CreateCommit(RecordVersion slotVersion, byte[] commit, bool isBlind = false)
+    {
+        var operation = isBlind
+            ? new BlindCommitOperation { Kind = OperationKind.Commit }
+            : new Operation { Kind = OperationKind.Commit };
+        return operation with { ExpectedVersion = slotVersion, Value = commit };
+    }
 
     /// <summary>
     /// Creates an operation that removes a transaction attempt's lock, if the key still has it, and applies the write.
@@ -113,7 +114,7 @@ internal sealed record TransactionStep
 
 /// <summary>The write of a committed transaction to one key.</summary>
 /// <param name="Key">The key.</param>
-/// <param name="Version">The version of the key's lock, which becomes the version of the value.</param>
+/// <param name="Version">The version of the key's lock, which becomes the version of the value. A blind commit has none.</param>
 /// <param name="Value">The new value, or null to delete the key.</param>
 /// <param name="ValueKind">The type of the value.</param>
 /// <param name="ExpiresAt">The expiration time in Unix milliseconds, or 0 if the value never expires.</param>
@@ -125,4 +126,15 @@ internal sealed record TransactionWrite(
     ValueKind ValueKind,
     long ExpiresAt,
     long LeaseMs
-);
+)
+{
+    public Decision ToDecision() =>
+        Decision.Write(Value, ExpiresAt, keepsPrevious: false) with
+        {
+            ValueKind = ValueKind,
+            LeaseMs = LeaseMs,
+        };
+}
+
+/// <summary>A Commit operation that has locked none of its keys. On the wire, it is an ordinary Commit.</summary>
+internal sealed record BlindCommitOperation : Operation;

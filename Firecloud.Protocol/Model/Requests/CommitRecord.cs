@@ -51,6 +51,9 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// <summary>Gets a value indicating whether a commit through the log leaves its locks to Finish operations.</summary>
     public bool KeepsLocks { get; init; }
 
+    /// <summary>Gets a value indicating whether the transaction has neither read nor locked a key.</summary>
+    public bool IsBlind => Reads.Count == 0 && Writes is [{ Version.IsNone: true }, ..];
+
     /// <summary>Returns true if a commit slot's value is a commit record.</summary>
     public static bool IsCommit(byte[]? slotValue) => slotValue is [OnlyDeletes or WithValues, ..];
 

@@ -76,6 +76,9 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         operation is AtomicReadOperation { Keys: var keys }
             ? keys.Select(each => ValidateStored(each.Span, 0)).FirstOrDefault(error => error is not null)
         : operation.Kind == OperationKind.Snapshot || LastBackup.IsAccess(key, operation) ? null
+        : operation.Kind == OperationKind.DeleteRange
+            ? key == ConfigurationRecord.Key ? null
+                : "The deletion of a range requires the key of the configuration."
         : PageKeys.Contains(key.Span) ? ValidatePage(key, operation)
         : operation.Kind == OperationKind.Commit && !TransactionKeys.IsSlot(key.Span) ? "A commit requires a commit slot."
         : LockNames.BelongsToLock(key.Span) ? ValidateLock(KeyNames.Get(key.Span), operation.Value?.Length ?? 0)

@@ -87,7 +87,7 @@ internal sealed class Configuration
     /// <summary>Gets the number of shards that keys are hashed to.</summary>
     public int Shards { get; }
 
-    /// <summary>Gets the epoch, which increases with every change of the members or votes.</summary>
+    /// <summary>Gets the epoch, which increases when the members or votes change, or a range is deleted.</summary>
     public uint Epoch { get; }
 
     /// <summary>
@@ -97,6 +97,9 @@ internal sealed class Configuration
 
     /// <summary>Gets the placement to serialize, or null for the default, in which these members serve all shards.</summary>
     public Placement? StoredPlacement { get; private init; }
+
+    /// <summary>Gets the deleted ranges that a replica may not have erased yet. One is added only with a new epoch.</summary>
+    public DeletedRanges DeletedRanges { get; private init; } = DeletedRanges.None;
 
     /// <summary>
     /// Returns the cluster ID from the cluster map, or falls back to <paramref name="ownId"/> if the map has none.
@@ -113,7 +116,10 @@ internal sealed class Configuration
     /// <summary>Returns a copy with the given placement. See <c>MapChange</c> for when this needs a new epoch.</summary>
     /// <param name="placement">The placement, or null for the default.</param>
     public Configuration WithPlacement(Placement? placement) =>
-        new(Members, Votes, Shards, Epoch) { StoredPlacement = placement };
+        new(Members, Votes, Shards, Epoch) { StoredPlacement = placement, DeletedRanges = DeletedRanges };
+
+    public Configuration WithDeletedRanges(DeletedRanges ranges) =>
+        new(Members, Votes, Shards, Epoch) { StoredPlacement = StoredPlacement, DeletedRanges = ranges };
 
     /// <summary>Returns a member's rank in the preference order for owning shards. Rank 0 is the most preferred.</summary>
     /// <param name="member">The member index.</param>
@@ -167,7 +173,7 @@ internal sealed class Configuration
     internal Configuration With(IReadOnlyList<Member> members, IReadOnlyList<int> votes, uint epoch)
     {
         var next = Create(members, votes, Shards, epoch);
-        return next.WithPlacement(StoredPlacement?.WithMembersOf(next));
+        return next.WithPlacement(StoredPlacement?.WithMembersOf(next)).WithDeletedRanges(DeletedRanges);
     }
 
     /// <summary>Creates a configuration that may contain vacant slots.</summary>

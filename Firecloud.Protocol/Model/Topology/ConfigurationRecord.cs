@@ -96,6 +96,12 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
             Configuration = Configuration.WithPlacement(placement),
         };
 
+    public ConfigurationRecord WithDeletedRanges(DeletedRanges ranges) =>
+        this with
+        {
+            Configuration = Configuration.WithDeletedRanges(ranges),
+        };
+
     /// <summary>
     /// Returns true if the next epoch can safely use the given votes. Every new quorum must intersect every quorum of the current
     /// epoch and of the earlier epochs in <see cref="Unsettled"/>.

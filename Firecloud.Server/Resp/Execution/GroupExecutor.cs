@@ -10,7 +10,6 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Management;
 
 namespace Firecloud.Server.Resp.Execution;
 
@@ -36,13 +35,8 @@ internal sealed class GroupExecutor(ServerContext server)
         Pages = new ClockCache<PageAddress, TreeNode>(server.Node.Settings.Memory.PageBytes),
         Guesses = new(new ClockCache<Key, Record>(server.Node.Settings.Memory.GuessBytes)),
         GetGrowthBudgetBytes = () => server.Node.CellSpace.GrowthBudgetBytes,
-        AllowsWideCommits = () =>
-            PeerDirectory
-                .For(server.Node.System)
-                .HaveAllMembersSupported(
-                    CommitRecord.WideVersion,
-                    server.Node.Configuration.Votes.AllMembers.Without(server.Node.Settings.Self)
-                ),
+        AllowsBlindCommits = true,
+        AllowsWideCommits = () => server.Node.HaveAllMembersSupported(CommitRecord.WideVersion),
     };
 
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>

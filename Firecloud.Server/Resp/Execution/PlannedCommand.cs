@@ -31,6 +31,8 @@ internal sealed class PlannedCommand : StoreCommand
         Bytes = call.Message?.Message.Size ?? 0;
         for (var request = call.FirstRequest; request is not null; request = request.Next)
             Declare(call.GetUse(request) with { Scope = CommandScopes.Get(call, request) }, request.Operation.Value?.Length ?? 0);
+        // Client-side caching recognizes the client's own writes by their versions.
+        IsBlind = Keys.Count > 0 && call.Client.Notifications.Tracking is null && OnlyPuts(call);
         IsWide = call.Spec.MayBeWide && Keys.Count > Transaction.MaxKeys;
     }
 
@@ -136,6 +138,14 @@ internal sealed class PlannedCommand : StoreCommand
             if (isNoLoop ? request.ReplacesValue : request is { CreateOperation: null, Applied: true, Operation.IsRead: false })
                 yield return request.Key;
         }
+    }
+
+    private static bool OnlyPuts(CommandCall call)
+    {
+        var request = call.FirstRequest;
+        while (request is { CreateOperation: null, Operation.IsPlainPut: true })
+            request = request.Next;
+        return request is null;
     }
 
     private StepCost GetCost(bool runsHandler)

@@ -56,6 +56,91 @@ public sealed class CommitLogTests
         Assert.Equal("new", Make.Text(_owner.ReplyTo(_owner.Send(A, TransactionStep.CreatePeek(1, isSpeculative: true)))?.Value));
     }
 
+    [Fact]
+    public void Blind_commit_takes_one_round_even_for_an_uncached_key_and_precedes_a_later_write()
+    {
+        var uncached = new Key("uncached");
+        var commit = _owner.Send(Slot, _owner.PrepareBlindCommit("new", A, uncached));
+        var later = _owner.Send(uncached, Make.Put("later"));
+
+        Assert.True(LogSlots.Contains(Assert.Single(_owner.PendingFor(1)).Key));
+        _owner.DeliverAll();
+
+        Assert.Equal((Outcome.Applied, Outcome.Applied), (_owner.ReplyTo(commit)!.Outcome, _owner.ReplyTo(later)!.Outcome));
+        Assert.Equal(("new", "later"), (_owner.Get(A), _owner.Get(uncached)));
+    }
+
+    [Fact]
+    public void Blind_commit_of_a_client_that_has_left_must_lock_its_keys()
+    {
+        var request = Make.Request(9999, _owner.PrepareBlindCommit("late", A, B), _owner.GetBallot(Slot), key: Slot);
+
+        _owner.Submit(request with { Arrival = new(1, 1000) { DepartureUs = 1 } });
+        _owner.DeliverAll();
+
+        Assert.Equal(Outcome.Conflict, _owner.ReplyTo(9999)?.Outcome);
+        Assert.Equal("old", _owner.Get(A));
+    }
+
+    [Fact]
+    public void Blind_commit_fails_if_a_shard_has_changed_its_ballot_since_the_claim()
+    {
+        var request = Make.Request(9999, _owner.PrepareBlindCommit("late", A, B), _owner.GetBallot(Slot), key: Slot);
+
+        _owner.Proposer.Submit(request, LocalOrigin.Instance);
+        _owner.Proposer.ObserveBallot(A.Shard(Shards), Make.Ballot(50));
+        _owner.Flush();
+        _owner.DeliverAll();
+
+        Assert.Equal(Outcome.Conflict, _owner.ReplyTo(9999)?.Outcome);
+        Assert.Equal("old", _owner.Get(B));
+    }
+
+    [Fact]
+    public void Deletion_of_a_range_is_written_only_when_the_log_is_empty()
+    {
+        _owner.Send(Slot, _owner.PrepareCommit("new", [A]));
+        StartDeletion();
+
+        _owner.DeliverAll(item => item.Key != A);
+        Assert.Null(_owner.Proposer.Context.Deleter.TakeChosen());
+
+        _owner.DeliverAll();
+        Assert.Single(_owner.Proposer.Context.Deleter.TakeChosen()!.Configuration.DeletedRanges.Items);
+    }
+
+    [Fact]
+    public void Extended_deduplication_list_has_the_deletion_of_a_range()
+    {
+        var put = Operation.Put(ConfigurationCodec.Encode(new ConfigurationRecord(_replicas.Configuration)));
+        for (var i = 0; i < 2 * Record.MaxRecentRequests; i++)
+            _owner.Send(ConfigurationRecord.Key, put);
+        _owner.DeliverAll();
+
+        var request = StartDeletion();
+        _owner.DeliverAll();
+
+        var stored = _replicas.Stores[1].Get(ConfigurationRecord.Key.Shard(Shards), ConfigurationRecord.Key).Record;
+        Assert.True(stored.RecentRequests.Count > Record.MaxRecentRequests);
+        Assert.True(stored.TryFindRequest(Make.Id(request), out _));
+    }
+
+    [Theory]
+    [InlineData(new[] { 1, 2, 3 }, false)]
+    [InlineData(new[] { 0, 1 }, true)]
+    public void New_owner_either_supersedes_an_interrupted_deletion_forever_or_serves_no_request(int[] quorum, bool isAdopted)
+    {
+        StartDeletion();
+        _owner.Deliver(1, 2, 3); // The key receives a value, after which the owner writes the deletion.
+        _owner.Deliver(0);
+
+        var second = TakeOverInPartition(1, quorum);
+        Assert.Equal(isAdopted, second.Proposer.Context.Deleter.IsActive);
+        var third = TakeOverInPartition(2, [0, 2]);
+
+        Assert.Equal(isAdopted ? ReplyStatus.Busy : ReplyStatus.Done, third.Run(A, Make.Put("later")).Status);
+    }
+
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
@@ -509,14 +594,29 @@ public sealed class CommitLogTests
         Assert.Equal("old", _owner.Get(A));
     }
 
-    // Starts a takeover, and delivers its messages to the given members or to all of them.
     private static string Show(Reply? reply) => string.Join(' ', reply?.Records?.Select(record => Make.Text(record.Value)) ?? []);
 
+    private ulong StartDeletion()
+    {
+        _owner.Proposer.Context.Node.MayDeleteRanges = () => true;
+        return _owner.Send(ConfigurationRecord.Key, RangeDeletionCodec.CreateOperation([KeyInterval.ForPrefix(A.Bytes)]));
+    }
+
+    // Starts a takeover, and delivers its messages to the given members or to all of them.
     private Node TakeOver(int member, int[]? quorum = null)
     {
         var node = new Node(_replicas, member);
         node.TakeLog();
         node.DeliverAll(_ => true, quorum);
+        return node;
+    }
+
+    private Node TakeOverInPartition(int member, int[] reachable)
+    {
+        var node = new Node(_replicas, member);
+        node.Proposer.SetReachable([.. reachable]);
+        node.TakeLog();
+        node.DeliverAll(_ => true, reachable);
         return node;
     }
 
@@ -590,6 +690,19 @@ public sealed class CommitLogTests
                 Reads = Array.ConvertAll(reads ?? [], key => (key, Run(key, peek).AssignedVersion)),
             };
             return TransactionStep.CreateCommit(slotVersion, commit.Encode());
+        }
+
+        public Operation PrepareBlindCommit(string value, params Key[] keys)
+        {
+            var writes = Array.ConvertAll(keys, key => new TransactionWrite(
+                key,
+                default,
+                Make.Bytes(value),
+                ValueKind.String,
+                0,
+                0
+            ));
+            return TransactionStep.CreateCommit(Run(Slot, Operation.Get).VisibleVersion, new CommitRecord(99, writes).Encode());
         }
 
         public void DeliverLog(params int[] members) => DeliverAll(item => LogSlots.Contains(item.Key), members);

@@ -142,7 +142,8 @@ public sealed class TransactionProtocolTests
         Assert.Equal([1], Call(Keys[0], Operation.Get).Value);
         _cluster.RunUntil(_cluster.NowMs + 1000);
 
-        Assert.Equal(LogSlots.Count + Keys.Length + 1, _cluster.Nodes.Sum(node => node.Proposer.CachedKeyCount));
+        // The owner also caches the commit slot and the configuration.
+        Assert.Equal(LogSlots.Count + Keys.Length + 2, _cluster.Nodes.Sum(node => node.Proposer.CachedKeyCount));
     }
 
     [Theory, InlineData(false), InlineData(true)]

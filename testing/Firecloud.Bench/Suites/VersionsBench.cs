@@ -36,6 +36,8 @@ internal static class VersionsBench
             .. Compare("get", build => Run(build.AllNodes, Gets), MinUnpipelinedRatio),
             CompareCpu("set-cpu", Puts),
             CompareCpu("get-cpu", Gets),
+            CompareCpu("pipelined-cpu", Puts with { Depth = 32 }),
+            Row.Ratio("mset-cpu", CreateMset(current), CreateMset(baseline), ServerCpu),
             // The puts come first, so that the keys exist when the gets run.
             CompareTlsCpu("tls-get-cpu", "SET"),
             CompareTlsCpu("tls-get-cpu", "GET"),
@@ -50,9 +52,7 @@ internal static class VersionsBench
             .. CompareReads("MGET of 16", keyCount: ReadsPerBatch),
             .. CompareCost("sessions", build => SessionLoad.CreateMetric(build.Owner), MasterCpu),
             .. Compare("exec", build => CommandLoad.CreateExec().ToMetric(build.NonOwner)),
-            .. Compare("mset", build =>
-                new CommandLoad("MSET of 10", CommandLoad.CreateMset) { Connections = 32 }.ToMetric(build.Owner)
-            ),
+            .. Compare("mset", CreateMset),
             .. Compare("mset", build =>
                 new CommandLoad("MSET of 10, one client", CommandLoad.CreateMset) { Connections = 1 }.ToMetric(build.Owner)
             ),
@@ -116,6 +116,9 @@ internal static class VersionsBench
             await cluster.Master.ExecuteAsync("SCRIPT", "LOAD", SmallScript);
             return cluster;
         });
+
+    private static Metric CreateMset(FirecloudContenders build) =>
+        new CommandLoad("MSET of 10", CommandLoad.CreateMset) { Connections = 32 }.ToMetric(build.Owner);
 
     private static CommandLoad CreateReads(string title, int keyCount)
     {

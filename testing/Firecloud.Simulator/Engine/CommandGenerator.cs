@@ -95,6 +95,7 @@ internal sealed class CommandGenerator(Simulation simulation)
     {
         foreach (var (key, operation) in command.Steps)
             command.Keys.Add(new KeyUse(key!.Value, MayWrite: !operation.IsRead, NeedsValue: true));
+        command.IsBlind = command.Watch is null && command.Steps.All(step => step.Operation.IsPlainPut);
         return command;
     }
 

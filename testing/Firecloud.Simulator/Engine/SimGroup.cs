@@ -127,7 +127,7 @@ internal sealed class SimGroup
         yield return Newest;
         if (_byEpoch.TryGetValue(_previousEpoch, out var previous))
             yield return previous;
-        if (!_simulation.Options.AllowsReconfiguration)
+        if (!_simulation.Options.ChangesEpochs)
             yield break;
         var shard = ConfigurationRecord.Key.Shard(_simulation.Options.Shards);
         foreach (var node in Nodes)

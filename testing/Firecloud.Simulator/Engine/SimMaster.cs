@@ -24,6 +24,7 @@ internal sealed class SimMaster
             _reconfigurator = new Reconfigurator(node.Slot, node.InstalledConfiguration, simulation.Random, simulation.Rules)
             {
                 StreamLimits = simulation.Options.Stream,
+                MinDeletionAgeMs = 20,
             };
             return;
         }
@@ -43,7 +44,8 @@ internal sealed class SimMaster
     /// </summary>
     public bool IsBusy =>
         _maps is null
-            ? _simulation.Options.AllowsReconfiguration && _node.InstalledConfiguration.IsChangeInProgress
+            ? _simulation.Options.ChangesEpochs
+                && _node.InstalledConfiguration is { IsChangeInProgress: true } or { Configuration.DeletedRanges.IsEmpty: false }
             : _reconfigurator.IsPreferredMember && (_node.InstalledConfiguration.HasUnfinishedWork || _maps.IsBusy || IsOutdated);
 
     // A real node always ticks. The simulator lets an idle node tick only if its periodic work could find something new.
@@ -65,6 +67,12 @@ internal sealed class SimMaster
     }
 
     public void OnPausedForEpoch() => Broadcast(_awaitingPause!);
+
+    public void OnConfigurationChosen(ConfigurationRecord chosen)
+    {
+        _reconfigurator.OnConfigurationChosen(chosen);
+        Flush();
+    }
 
     public void OnSessionChanged(SimNode peer) => _maps!.OnReachabilityChanged(peer.Configuration.Placement.Cell);
 
@@ -116,7 +124,7 @@ internal sealed class SimMaster
             FlushMaps(_maps);
         foreach (var (member, query) in _reconfigurator.SliceRequests)
             _node.SendTo(member, query, _node.Coordinator!.Epoch);
-        _reconfigurator.ReReplication?.SliceRequests.Clear();
+        _reconfigurator.OnSliceRequestsSent();
         if (_reconfigurator.ReReplication?.Ingests is { } ingests)
         {
             foreach (var (members, ingest) in ingests.Outbox)

@@ -179,6 +179,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         )
         {
             IsReady = Membership is null,
+            MayDeleteRanges = () => true,
         };
         Coordinator.Gateway.RequestCompleted = simulation.Lifetimes.OnCompleted;
         Coordinator.SetTime(ClusterTime);
@@ -567,7 +568,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         Links?.OnTick(ClockMs);
         _replica.OnTick(ClockMs);
         Ranges?.OnTick();
-        if (simulation.Options.AllowsReconfiguration)
+        if (simulation.Options.ChangesEpochs)
             Master.OnTick();
         if (Scheduler.TryStartAnnouncement() && Coordinator.TakeAnnouncements() is { } announcements)
             Announce(announcements, Coordinator.GetRecentGateways());
@@ -617,6 +618,8 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         Links?.Flush(ClockMs);
         if (output is [.., { Body: PausedForEpoch }])
             Master.OnPausedForEpoch();
+        else if (output is [.., { Body: ConfigurationChosen chosen }])
+            Master.OnConfigurationChosen(chosen.Record);
     }
 
     /// <summary>

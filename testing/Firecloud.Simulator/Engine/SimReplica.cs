@@ -31,6 +31,7 @@ internal sealed class SimReplica
         {
             KeysPerRefresh = options.Proposer.ThrottleAfterMs == 0 ? 1 : 100, // Size 1 lets batches fill, signaling a backlog.
             RemoteReportDelayMs = 0,
+            RangeErasureDelayMs = options.RangeErasureDelayMs,
             MaxRemoteReadBytes = options.LargeValueThreshold,
             Stream = options.Stream,
             ChangeLog = options.ChangeLog,

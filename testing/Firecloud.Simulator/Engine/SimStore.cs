@@ -79,8 +79,12 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after) =>
         Write(new Entry(shard, key, before, after) { OmitsIndexRow = OmitsIndexRow(after) });
 
-    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount) =>
-        _store.GetRange(interval, isReverse, int.MaxValue).Where(row => !_unindexed.Contains(row.Key)).Take(maxCount);
+    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(
+        KeyInterval interval,
+        bool isReverse,
+        int maxCount,
+        RecordParts parts = RecordParts.All
+    ) => _store.GetRange(interval, isReverse, int.MaxValue).Where(row => !_unindexed.Contains(row.Key)).Take(maxCount);
 
     public IStoreSnapshot CreateSnapshot() => _store.CreateSnapshot();
 

@@ -569,7 +569,7 @@ internal sealed partial class Simulation
             return;
         (endpoint as SimNode)?.UpdateSessions(); // A client updates its sessions together with its view.
         endpoint.SetView(GetReportedView(endpoint.Id));
-        if (!Options.AllowsReconfiguration || endpoint is SimNode { Membership: not null })
+        if (!Options.ChangesEpochs || endpoint is SimNode { Membership: not null })
             return;
         var known = (endpoint as SimNode)?.InstalledConfiguration;
         foreach (var node in endpoint.Group.Nodes)
@@ -593,7 +593,7 @@ internal sealed partial class Simulation
     {
         if (Cells?.Faults.IsIsolatedUnawares(endpoint) == true)
             return;
-        if (Options.AllowsReconfiguration || Options.ExchangesHeartbeats)
+        if (Options.ChangesEpochs || Options.ExchangesHeartbeats)
             ExchangeHeartbeats(endpoint);
         var view = GetReportedView(endpoint.Id);
         if (endpoint.IsUp && (endpoint.View != view || !endpoint.Suspected.IsEmpty || endpoint is SimClient))

@@ -29,8 +29,9 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     // Indexed by the coordinator's boot ID and then by the quorum call number.
     private readonly Dictionary<ulong, List<ObservedCall?>> _calls = [];
     private readonly ShardHistory?[] _shards = new ShardHistory?[configurationOf(Configuration.FirstEpoch).Shards];
-    private readonly Dictionary<RequestId, RecordVersion> _decided = [];
+    private readonly Dictionary<(RequestId, Key), RecordVersion> _decided = [];
     private readonly HashSet<RequestId> _written = [];
+    private readonly HashSet<DeletedRange> _deletedRanges = [];
     private ReplicaRequest? _lastRequest;
     private int _violatedMask;
     private long _outputBatch;
@@ -58,7 +59,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
 
     /// <summary>Returns true if an owner has ever written a record of the key that has no value, or that locks the key.</summary>
     public bool MayHaveBeenDeleted(Key key) =>
-        Shard(key.Shard(_shards.Length))
+        _deletedRanges.Any(range => range.Interval.Contains(key.Span))
+        || Shard(key.Shard(_shards.Length))
             .Written.Values.Any(w => w.Key.Key == key && w.Record is ({ Value: null } or { Lock: not null }));
 
     /// <summary>Returns the value that an owner wrote to a key at the given version, or null if there is no such value.</summary>
@@ -201,6 +203,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
 
     private WrittenRecord TrackWrite(ShardHistory shard, KeyHistory key, Record record)
     {
+        ApplyDeletedRanges(key);
         if (record.RecentRequests is [.., var last])
         {
             _written.Add(last.Id);
@@ -248,6 +251,23 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             RecordVersion.Max(key.PurgedVersion, version),
             Math.Max(key.PurgedInEpoch, epoch)
         );
+    }
+
+    private void OnDeletedRangesChosen(DeletedRanges ranges)
+    {
+        _deletedRanges.UnionWith(ranges.Items);
+        foreach (var key in _shards.SelectMany(shard => shard?.Keys.Values.ToArray() ?? []))
+            ApplyDeletedRanges(key);
+    }
+
+    // From its epoch on, a deleted range must look like a purged tombstone of each of its keys.
+    private void ApplyDeletedRanges(KeyHistory key)
+    {
+        foreach (var range in _deletedRanges.Where(range => range.Interval.Contains(key.Key.Span)))
+        {
+            key.PurgedVersion = RecordVersion.Max(key.PurgedVersion, range.Version);
+            key.PurgedInEpoch = Math.Max(key.PurgedInEpoch, range.Epoch);
+        }
     }
 
     private void OnResponse(ReplicaResponse response)
@@ -352,6 +372,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             return;
         written.IsChosen = true;
         written.Key.AddChosen(written.Record);
+        if (written.Key.Key == ConfigurationRecord.Key && written.Record.Value is { } configuration)
+            OnDeletedRangesChosen(ConfigurationCodec.Decode(configuration).Configuration.DeletedRanges);
         foreach (var (key, record) in LogSlots.Contains(written.Key.Key) ? LogCodec.Decode(written.Record.Value) : [])
         {
             var shard = Shard(key.Shard(_shards.Length));
@@ -365,11 +387,12 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             // failed condition even if that write's deduplication entry has been evicted.
             if (dedupEntry.Outcome == Outcome.NotMatched && FencedRequests.Contains(dedupEntry.Id))
                 continue;
-            if (_decided.TryAdd(dedupEntry.Id, dedupEntry.Version) || _decided[dedupEntry.Id] == dedupEntry.Version)
+            var write = (dedupEntry.Id, written.Key.Key); // One blind commit writes several keys.
+            if (_decided.TryAdd(write, dedupEntry.Version) || _decided[write] == dedupEntry.Version)
                 continue;
             ReportViolation(
                 StateInvariant.RequestsAreDecidedOnce,
-                $"request {dedupEntry.Id} on key {written.Key.Key} was applied at both version {_decided[dedupEntry.Id]} and version {dedupEntry.Version}"
+                $"request {dedupEntry.Id} on key {written.Key.Key} was applied at both version {_decided[write]} and version {dedupEntry.Version}"
             );
         }
         foreach (var prepare in written.Key.Prepares)

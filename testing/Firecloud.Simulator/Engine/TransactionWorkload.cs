@@ -283,6 +283,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
             Rules = simulation.Rules,
             LockTimeoutMs = simulation.Options.LockTimeoutMs,
             PreferredMode = simulation.Options.PreferredMode,
+            AllowsBlindCommits = true,
             // The caches are unbounded, because their eviction order depends on hash codes and would make runs nondeterministic.
             Pages = Trees is { Options.CachesPages: true } ? new ClockCache<PageAddress, TreeNode>(long.MaxValue) : null,
             Guesses = new(new ClockCache<Key, Record>(long.MaxValue)),

@@ -216,6 +216,8 @@ internal sealed class Workload(Simulation simulation)
     private void Call(int endpoint)
     {
         var options = simulation.Options;
+        if (options.RangeDeletionRate > 0 && simulation.Endpoints[endpoint].IsUp && _random.Chance(options.RangeDeletionRate))
+            SimRangeDeletion.Start(simulation, endpoint, NextTimeoutMs());
         var key = simulation.Keys[_random.Chance(options.HotKeyShare) ? 0 : _random.Next(simulation.Keys.Length)];
         var operation = ChooseOperation(endpoint);
         var resubmits = endpoint < simulation.NodeCount && _random.Chance(options.ResubmitRate);

@@ -37,7 +37,7 @@ internal static class CommitLogMutants
         Create(
             "ReadKeysNotHeld",
             "A key that a commit has read can be written before the commit is chosen.",
-            new Patch("[|state.CommittingReaders > 0|] && (!operation.IsRead", "false"),
+            new Patch("([|state.AwaitsCommit|] && (!operation.IsRead", "state.Claim is not null"),
             "Write_to_a_read_key_waits_until_the_commit_is_chosen"
         ),
         Create(

@@ -142,6 +142,8 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. GroupMutants.All,
         .. AtomicReadMutants.All,
         .. SnapshotMutants.All,
+        .. BlindCommitMutants.All,
+        .. DeletionMutants.All,
         .. PatchedMutants.Pages,
         .. PageMutants.All,
         .. LargeCommitMutants.All,

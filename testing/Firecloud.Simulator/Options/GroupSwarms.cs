@@ -135,8 +135,39 @@ internal static class GroupSwarms
             WithReads(r.Pick(MoveSwarms.Transactions, CellLogSwarms.Moves).Focus(options, r), r)
         );
 
+    /// <summary>Gets the swarm in which most pipelines only put values, so that they commit without locks.</summary>
+    public static Swarm BlindCommits { get; } = Create("blind-commits", (options, r) =>
+        {
+            var focused = r.Pick(TransactionSwarms.CommitLog, TransactionSwarms.StalledClients, SnapshotSwarms.Races)
+                .Focus(options, r);
+            return WithGroups(focused, r) with
+            {
+                Operations = 10,
+                Weights = [2, 12, 0, 0, 1, 1, 0, 1],
+                TransactionRate = r.Pick(0, 0.3),
+                ScriptRate = 0,
+                WatchRate = 0,
+                ExpirationRate = 0,
+                UpdateRate = 0,
+                Proposer = focused.Proposer with { MaxCachedKeys = r.Pick(1, 100), BlindWriteDelayMs = r.Pick(0, 50) },
+            };
+        });
+
     public static IReadOnlyList<Swarm> All { get; } =
-    [AllFaults, LongHistories, Healthy, Scripts, Watches, Fences, Moves, CommitLog, Hints, AtomicReads, MovingAtomicReads];
+    [
+        AllFaults,
+        LongHistories,
+        Healthy,
+        Scripts,
+        Watches,
+        Fences,
+        Moves,
+        CommitLog,
+        Hints,
+        AtomicReads,
+        MovingAtomicReads,
+        BlindCommits,
+    ];
 
     private static Swarm Create(string name, Func<SimOptions, SimRandom, SimOptions> focus) =>
         new(name, focus) { VariesVotes = false };

@@ -188,6 +188,15 @@ internal sealed record SimOptions
     /// <summary>Gets the probability that a range read starts together with a client call, or 0 for no range reads.</summary>
     public double RangeReadRate { get; init; }
 
+    /// <summary>Gets the probability that the deletion of a range starts together with a client call.</summary>
+    public double RangeDeletionRate { get; init; }
+
+    /// <summary>Gets the time for which a replica keeps the records of a deleted range, in milliseconds.</summary>
+    public int RangeErasureDelayMs { get; init; }
+
+    /// <summary>Gets a value indicating whether the nodes must distribute new configurations.</summary>
+    public bool ChangesEpochs => AllowsReconfiguration || RangeDeletionRate > 0;
+
     /// <summary>Gets the probability that a transaction reads a range, or is replaced by a snapshot of one.</summary>
     public double RangeTransactionRate { get; init; }
 
@@ -502,7 +511,7 @@ internal sealed record SimOptions
         + $"weights={string.Join(',', Weights)} affinity={EndpointAffinity} timeout={MeanTimeoutMs} resubmit={ResubmitRate} undo={UndoRate}\n  "
         + $"delay={MaxDelayMs} local={MaxLocalDelayMs} loss={LossRate} duplicates={DuplicateRate} late={ExtraDelayRate:f3}/{MaxExtraDelayMs} ms fifo={Fifo} "
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} heartbeats={ExchangesHeartbeats}/{InterruptsBootstrap} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
-        + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate}/{RangeTransactionRate} healthy={FaultFreeLatencyLimitMs} "
+        + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} demotes={InjectsDemotions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} wrongClock={NodeWithWrongClock} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate}/{RangeTransactionRate}/{RangeDeletionRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
         + $"commitFaults={CommitFaultRate} mode={PreferredMode} hints={DrawsHints} reads={ReadOnlyBatchRate} unordered={UnorderedRate} "
         + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} lockKeys={UsesLockKeys} countsExpirations={CountsExpirations} {Trees} "

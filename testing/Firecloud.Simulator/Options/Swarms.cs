@@ -544,6 +544,7 @@ internal static class Swarms
             .. CellLogSwarms.All,
             .. LateWriteSwarms.All,
             .. SnapshotSwarms.All,
+            .. DeletionSwarms.All,
         ];
 
     /// <summary>Returns the swarm that a seed uses by default. Consecutive seeds cycle through all swarms.</summary>

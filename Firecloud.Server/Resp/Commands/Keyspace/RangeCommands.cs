@@ -45,8 +45,7 @@ internal static class RangeCommands
         {
             Syntax = "[ASYNC | SYNC]",
             Group = "server",
-            Summary =
-                "Deletes the keys of all databases individually. The command requires `firecloud.resp.allow-flushall = on`.",
+            Summary = "Deletes the keys of all databases. The command requires `firecloud.resp.allow-flushall = on`.",
             Atomicity = DeletionAtomicity,
             Differences = "The command is disabled by default. In Redis, it is atomic.",
             Run = call => call.RunOnRangesAsync((_, ranges) => FlushAsync(call, ranges.WithDatabase(null))),
@@ -130,9 +129,15 @@ internal static class RangeCommands
 
     // A delete with an unknown outcome could still take effect after a later command, so the connection then runs no more
     // commands.
-    private static async Task<RangeDeletion> DeleteAsync(CommandCall call, UserRanges ranges, KeyInterval interval, long limit)
+    private static async Task<RangeDeletion> DeleteAsync(
+        CommandCall call,
+        UserRanges ranges,
+        KeyInterval interval,
+        long limit,
+        bool needsCount = true
+    )
     {
-        var deletion = await ranges.DeleteAsync(interval, limit);
+        var deletion = await ranges.DeleteAsync(interval, limit, needsCount);
         if (deletion.Failure is { Kind: ResultKind.Unknown })
             call.Client.Close();
         return deletion;
@@ -221,7 +226,7 @@ internal static class RangeCommands
             return Fail(RespErrors.Syntax);
         if (GetFlushDenial(call, ranges) is { } denial)
             return Fail(denial.Report(call));
-        var deletion = await DeleteAsync(call, ranges, KeyInterval.All, UserRanges.NoLimit);
+        var deletion = await DeleteAsync(call, ranges, KeyInterval.All, UserRanges.NoLimit, needsCount: false);
         return GetDeletionError(call.Spec.Name, deletion, call.Server.IsInOutage) is { } error
             ? Fail(error)
             : writer => writer.Ok();
