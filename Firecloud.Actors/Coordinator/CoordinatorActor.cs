@@ -128,7 +128,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             gatewayId: RandomId.Next()
         )
         {
-            MayDeleteRanges = () => _node.HaveAllMembersSupported(DeletedRanges.FirstVersion, _peers),
+            MayDeleteRanges = () => _node.MayDeleteRanges(_peers),
         };
         _otherCells = new OtherCells(Context.System, Self, Context.Parent, _coordinator.Gateway, node);
         node.Counters.Transactions = _coordinator.TransactionCounters;

@@ -170,7 +170,12 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
             request.IsDryRun,
             latest =>
             {
-                var planned = CellChange.Plan(latest, request, _node.Shared.ClusterId);
+                var planned = CellChange.Plan(
+                    latest,
+                    request,
+                    _node.Shared.ClusterId,
+                    wallMs: _node.Time.GetUtcNow().ToUnixTimeMilliseconds()
+                );
                 return request.Command == CellCommand.Add ? requirement.CheckNewCell(planned) : planned;
             },
             onReply

@@ -132,6 +132,9 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <inheritdoc cref="NodeContext.HaveAllMembersSupported"/>
     internal bool HaveAllMembersSupported(byte version) => _context.HaveAllMembersSupported(version, PeerDirectory.For(System));
 
+    /// <inheritdoc cref="NodeContext.MayDeleteRanges"/>
+    internal bool MayDeleteRanges => _context.MayDeleteRanges(PeerDirectory.For(System));
+
     /// <inheritdoc cref="IStore.Cells"/>
     internal CellView Cells => _context.OtherCells;
 

@@ -87,5 +87,14 @@ internal sealed class NodeContext
     public bool HaveAllMembersSupported(byte version, PeerDirectory peers) =>
         peers.HaveAllMembersSupported(version, Configuration.Votes.AllMembers.Without(Self));
 
+    /// <summary>Returns true if the cluster can delete a range at once.</summary>
+    /// <remarks>
+    /// That raises the epoch. A cluster in memory starts again in the first epoch, and would then issue lower fencing tokens.
+    /// </remarks>
+    public bool MayDeleteRanges(PeerDirectory peers) =>
+        Settings.Storage.IsOnDisk
+        && !Configuration.Placement.HasOtherCells
+        && HaveAllMembersSupported(DeletedRanges.FirstVersion, peers);
+
     public string GetMemberAddress(int member) => Configuration.Members[member].ToString();
 }

@@ -185,16 +185,11 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         }
         else if (request.IsDeletionNotice && !TryAuditDeletion(request, caller))
             return;
-        else if (request.IsDeletionNotice && MayDeleteAtOnce(request.Interval, scope))
+        else if (request.IsDeletionNotice && scope.Contains(request.Interval) && _node.MayDeleteRanges(_peers))
             _reader.Responses.Add((replyTo, new RangeResponse([], null)));
         else
             Start(request, scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
     }
-
-    private bool MayDeleteAtOnce(KeyInterval interval, RangeScope scope) =>
-        scope.Contains(interval)
-        && !_node.Configuration.Placement.HasOtherCells
-        && _node.HaveAllMembersSupported(DeletedRanges.FirstVersion, _peers);
 
     private void Start(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long now)
     {

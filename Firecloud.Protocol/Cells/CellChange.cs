@@ -18,7 +18,14 @@ internal static class CellChange
     /// <param name="request">The command.</param>
     /// <param name="clusterId">The cluster ID of the local cell.</param>
     /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-    public static PlannedChange Plan(ConfigurationRecord record, CellRequest request, ulong clusterId, Rules? rules = null)
+    /// <param name="wallMs">The current time, in Unix milliseconds.</param>
+    public static PlannedChange Plan(
+        ConfigurationRecord record,
+        CellRequest request,
+        ulong clusterId,
+        Rules? rules = null,
+        long wallMs = 0
+    )
     {
         var configuration = record.Configuration;
         var (own, map) = configuration.Placement;
@@ -27,7 +34,7 @@ internal static class CellChange
         if (own == 0 && clusterId == 0)
             return Refuse("This node has not joined a cluster yet. Try again when 'firecloud status' shows it as voting.");
         if (request.Command is CellCommand.AcceptLoss or CellCommand.StartRestore or CellCommand.ResumeAlone)
-            return Resume(record, request, rules ?? Rules.Protocol);
+            return Resume(record, request, rules ?? Rules.Protocol, wallMs);
         if (configuration.Placement.SuspensionReason is { } reason)
             return Refuse(reason);
         var (next, message) = request.Command switch
@@ -42,7 +49,7 @@ internal static class CellChange
         return next is null ? Refuse(message) : new PlannedChange(MapChange.Apply(record, next, rules), message);
     }
 
-    private static PlannedChange Resume(ConfigurationRecord record, CellRequest request, Rules rules)
+    private static PlannedChange Resume(ConfigurationRecord record, CellRequest request, Rules rules, long wallMs)
     {
         var own = record.Configuration.Placement;
         var restores = request.Command == CellCommand.StartRestore;
@@ -53,7 +60,7 @@ internal static class CellChange
         if (request.Command == CellCommand.ResumeAlone)
             return own.Cell != 0 || own.OtherCells.Any()
                 ? Refuse($"Cell {own.Cell} is not the only cell. {own.SuspensionReason}")
-                : new(CellResumption.ResumeAlone(record, rules), "Cell 0 resumes as the only cell.");
+                : new(CellResumption.ResumeAlone(record, rules, wallMs), "Cell 0 resumes as the only cell.");
         if ((!own.HasLostState && !own.AwaitsRestore) || (restores && own.Status == PlacementStatus.Outdated))
             return Refuse(own.SuspensionReason!);
         var next = own with { Status = own.HasLostState ? PlacementStatus.Merging : own.Status, AwaitsRestore = restores };

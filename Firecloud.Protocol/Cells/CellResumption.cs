@@ -33,10 +33,11 @@ internal static class CellResumption
     /// Returns the configuration record that resumes a suspended cell 0 whose cluster map lists no other cell. Cell 0 reclaims no
     /// shards, because they may belong to a cell that is missing from its map.
     /// </summary>
-    public static ConfigurationRecord ResumeAlone(ConfigurationRecord record, Rules rules)
+    public static ConfigurationRecord ResumeAlone(ConfigurationRecord record, Rules rules, long wallMs)
     {
         var map = record.Configuration.Placement.Map;
-        var epoch = rules.Suspension.GetResumeEpoch(record.Configuration.Epoch, map);
+        // No other cell knows the lost epoch, which the deletions of ranges have raised by at most one per second.
+        var epoch = Math.Max(rules.Suspension.GetResumeEpoch(record.Configuration.Epoch, map), Epochs.FromClock(wallMs));
         return Activate(record, map, incarnation: epoch, epoch);
     }
 

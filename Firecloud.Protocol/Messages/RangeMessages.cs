@@ -208,8 +208,14 @@ internal sealed record RangeStatistics(uint LowestEpoch, uint HighestEpoch, long
 /// <summary>The fields of <see cref="RangeStatistics"/> for one database.</summary>
 internal readonly record struct DatabaseSize(long Keys, long Expiring, bool IsCurrent)
 {
+    /// <inheritdoc cref="RangeStatistics.HasDuplicates"/>
+    public bool HasDuplicates { get; init; }
+
     public static DatabaseSize Add(DatabaseSize left, DatabaseSize right) =>
-        new(left.Keys + right.Keys, left.Expiring + right.Expiring, left.IsCurrent && right.IsCurrent);
+        new(left.Keys + right.Keys, left.Expiring + right.Expiring, left.IsCurrent && right.IsCurrent)
+        {
+            HasDuplicates = left.HasDuplicates || right.HasDuplicates,
+        };
 }
 
 /// <summary>A key and the state that it had at some moment while a <see cref="RangeRequest"/> was in progress.</summary>

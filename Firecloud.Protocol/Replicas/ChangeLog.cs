@@ -67,6 +67,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
                 field = (ulong)random.NextInt64(1, long.MaxValue);
             return field;
         }
+        set;
     }
 
     /// <summary>Gets a value indicating whether a pending poll request is ready for a response.</summary>
@@ -142,6 +143,9 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
         _pendingCount = 0;
         HasDueResponses = false;
     }
+
+    /// <summary>Changes the log's ID, which tells its readers that keys have changed without an entry.</summary>
+    public void Interrupt() => LogId = 0;
 
     /// <summary>Adds a response to the outbox for every pending poll request that is due.</summary>
     public void SendDueResponses(ReplicaOutbox outbox, uint epoch)

@@ -8,9 +8,8 @@ namespace Firecloud.Protocol.Replicas;
 /// </summary>
 /// <param name="store">The replica's record store, which must be complete.</param>
 /// <param name="configuration">The configuration.</param>
-/// <param name="onErased">Receives each key with a tombstone that stands for its deletion, and the erased record.</param>
-internal sealed class RangeEraser(IRecordStore store, Configuration configuration, Action<Key, Record, RecordMetadata> onErased)
-    : IBulkTask
+/// <param name="onErased">Receives each erased key.</param>
+internal sealed class RangeEraser(IRecordStore store, Configuration configuration, Action<Key> onErased) : IBulkTask
 {
     private const int MaxRecordsPerStep = 512;
     private const int MaxBytesPerStep = 1 << 20;
@@ -23,27 +22,26 @@ internal sealed class RangeEraser(IRecordStore store, Configuration configuratio
     {
         var deleted = configuration.DeletedRanges;
         var interval = _remaining.Pop();
-        List<(Key Key, RecordMetadata Metadata)> obsolete = [];
+        List<Key> obsolete = [];
         var count = 0;
         var bytes = 0L;
-        foreach (var (key, stored) in store.GetRange(interval, isReverse: false, MaxRecordsPerStep))
+        foreach (var (key, stored) in store.GetRange(interval, isReverse: false, MaxRecordsPerStep, RecordParts.Header))
         {
             if (deleted.Covers(key, stored.Record.Version))
-                obsolete.Add((key, RecordMetadata.From(key, stored)));
+                obsolete.Add(key);
             count++;
-            bytes += stored.Record.SizeInBytes;
+            bytes += stored.Record.SizeInBytes + stored.UnreadBytes;
             if (count < MaxRecordsPerStep && bytes < MaxBytesPerStep)
                 continue;
             if (interval.After(key.Span, isReverse: false) is { } rest)
                 _remaining.Push(rest);
             break;
         }
-        foreach (var (key, metadata) in obsolete)
+        foreach (var key in obsolete)
         {
-            store.ReplaceUncached(key.Shard(configuration.Shards), key, metadata, StoredRecord.None);
-            // The watermark keeps the tombstone from looking like that of an expired value.
-            var version = deleted.GetVersion(key);
-            onErased(key, new Record { Version = version, DedupWatermark = version }, metadata);
+            var shard = key.Shard(configuration.Shards);
+            store.ReplaceUncached(shard, key, store.GetMetadata(shard, key), StoredRecord.None);
+            onErased(key);
         }
     }
 }

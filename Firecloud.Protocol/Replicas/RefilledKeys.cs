@@ -38,7 +38,8 @@ internal sealed class RefilledKeys(IRecordStore store, Configuration configurati
     {
         if (!Array.Exists(_intervals, deleted => deleted.Intersect(interval) == interval))
             return null;
-        var candidates = isReverse ? _keys.Reverse() : _keys;
+        var view = interval.End is { } end ? _keys.GetViewBetween(new Key(interval.Start), new Key(end)) : _keys;
+        var candidates = isReverse ? view.Reverse() : view;
         return candidates
             .Where(key => interval.Contains(key.Span))
             .Select(key => (key, Stored: store.Get(key.Shard(configuration.Shards), key)))

@@ -347,6 +347,8 @@ internal sealed class Replica
             return;
         if (request.Reader == SliceReader.Client)
             Pacer.OnClientRequests(1);
+        if (!_bulk.IsErasing)
+            _refilled = null;
         var slice = RangeSliceServer.ReadSlice(
             _store,
             Configuration,
@@ -483,6 +485,8 @@ internal sealed class Replica
                 .Immediate.GetHostNotifications()
                 .Concat(Current.AfterSync.GetHostNotifications())
                 .ToArray();
+            if (record.Configuration.DeletedRanges.Items.Any(range => range.Epoch > Epoch))
+                _changeLog.Interrupt();
             StartEpoch(record.Configuration);
             _refilled = _store.Identity.IsComplete ? new RefilledKeys(_store, Configuration) : null;
             _seat.OnInstalled(record.Configuration);
@@ -540,14 +544,15 @@ internal sealed class Replica
     private void OnStored(Key key, Record record, RecordMetadata before)
     {
         _refilled?.OnStored(key);
-        OnChanged(key, record, before);
-    }
-
-    private void OnChanged(Key key, Record record, RecordMetadata before)
-    {
         _marks.OnStored(key, record);
         AntiEntropy.OnStored(key);
         _changeLog.Add(key, record, before);
+    }
+
+    private void OnErased(Key key)
+    {
+        _marks.OnStored(key, new Record { Version = Configuration.DeletedRanges.GetVersion(key) });
+        AntiEntropy.OnStored(key);
     }
 
     // Starts erasing the records of moved shards and deleted ranges. Only stale records in a shard that has moved to this cell
@@ -557,7 +562,7 @@ internal sealed class Replica
         var cell = Configuration.Placement;
         var mayHaveMovedShards = _store.Identity.IsComplete && cell.HasOtherCells;
         _bulk.SetEraser(mayHaveMovedShards ? new ShardEraser(_store, cell, _rules) : null);
-        _bulk.RangeEraser = _store.Identity.IsComplete ? new RangeEraser(_store, Configuration, OnChanged) : null;
+        _bulk.RangeEraser = _store.Identity.IsComplete ? new RangeEraser(_store, Configuration, OnErased) : null;
         _eraseRangesAtMs = _nowMs + _limits.RangeErasureDelayMs;
     }
 

@@ -103,7 +103,13 @@ internal sealed class RangeRound(RangeSliceRequest request, Configuration config
     private DatabaseSize[]? GetDatabaseSizes(bool areAllCurrent)
     {
         KeyTotals[][] members = [.. Counted.Select(member => _slices[member]!.Databases).OfType<KeyTotals[]>()];
-        return members is [] || DatabaseKeys.Numbers.Any(IsLagging) ? null : [.. DatabaseKeys.Numbers.Select(GetSize)];
+        var isErasing = Counted.Any(member => _slices[member]!.IsErasing);
+        var exact = DatabaseKeys.Numbers.Where(database => !HasDuplicates(database));
+        return members is [] || exact.Any(IsLagging) ? null : [.. DatabaseKeys.Numbers.Select(GetSize)];
+
+        bool HasDuplicates(int database) =>
+            configuration.Placement.Map.IsMoving(configuration.Placement.Cell)
+            || (isErasing && (configuration.Placement.HasOtherCells || configuration.DeletedRanges.Affects(database)));
 
         bool IsLagging(int database) =>
             members.Max(totals => totals[database].Keys) - members.Min(totals => totals[database].Keys) > MaxCountDifference;
@@ -112,7 +118,10 @@ internal sealed class RangeRound(RangeSliceRequest request, Configuration config
         {
             var largest = members.Select(totals => totals[database]).MaxBy(totals => totals.Keys);
             var isCurrent = largest.Locked == 0 && members.Count(totals => totals[database] == largest) == Counted.Count;
-            return new DatabaseSize(largest.Keys, largest.Expiring, isCurrent || areAllCurrent);
+            return new DatabaseSize(largest.Keys, largest.Expiring, isCurrent || areAllCurrent)
+            {
+                HasDuplicates = HasDuplicates(database),
+            };
         }
     }
 

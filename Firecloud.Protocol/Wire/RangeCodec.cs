@@ -253,7 +253,7 @@ internal static class RangeCodec
         {
             writer.WriteSigned(size.Keys);
             writer.WriteSigned(size.Expiring);
-            writer.WriteByte(size.IsCurrent ? IsCurrent : (byte)0);
+            writer.WriteByte((byte)((size.IsCurrent ? IsCurrent : 0) | (size.HasDuplicates ? HasDuplicates : 0)));
         }
     }
 
@@ -266,12 +266,20 @@ internal static class RangeCodec
         var flags = reader.ReadFlags(IsCurrent | HasDuplicates | HasDatabases);
         var databases = (flags & HasDatabases) != 0 ? new DatabaseSize[DatabaseKeys.Count] : null;
         for (var i = 0; i < databases?.Length; i++)
-            databases[i] = new DatabaseSize(reader.ReadSigned(), reader.ReadSigned(), reader.ReadFlags(IsCurrent) != 0);
+            databases[i] = ReadDatabaseSize(ref reader);
         return new(lowest, highest, keys, expiring, (flags & IsCurrent) != 0)
         {
             HasDuplicates = (flags & HasDuplicates) != 0,
             Databases = databases,
         };
+    }
+
+    private static DatabaseSize ReadDatabaseSize(ref ByteReader reader)
+    {
+        var keys = reader.ReadSigned();
+        var expiring = reader.ReadSigned();
+        var flags = reader.ReadFlags(IsCurrent | HasDuplicates);
+        return new DatabaseSize(keys, expiring, (flags & IsCurrent) != 0) { HasDuplicates = (flags & HasDuplicates) != 0 };
     }
 
     public static void Write(ByteWriter writer, CellRangeRequest request)

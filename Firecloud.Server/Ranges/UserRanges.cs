@@ -214,6 +214,18 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         }
     }
 
+    /// <summary>Counts the keys of any database by listing them.</summary>
+    /// <exception cref="RangeRefusedException">A cell did not respond.</exception>
+    public async Task<DatabaseSize> ListSizeAsync(int database)
+    {
+        var ranges = new UserRanges(node, user, cancellationToken, Flow) { Database = database, OmittedShards = OmittedShards };
+        var pages = ranges.ReadResponsesAsync(ranges.CreateRequest(KeyInterval.All, RangeExtent.Keys), NoLimit);
+        var size = new DatabaseSize(0, 0, IsCurrent: true);
+        await foreach (var page in pages.Select(ThrowIfRefused))
+            size = DatabaseSize.Add(size, new(page.Entries.Count, page.Entries.Count(entry => entry.ExpiresAt != 0), true));
+        return size;
+    }
+
     /// <summary>Deletes the keys of a range in order, until the range ends, the limit is reached or a step fails.</summary>
     /// <param name="interval">The keys to delete.</param>
     /// <param name="limit">The maximum number of keys to delete, which also bounds the number of pages that are read.</param>
@@ -236,7 +248,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     // Returns null if the keys must be deleted individually.
     private async Task<RangeDeletion?> TryDeleteAtOnceAsync(KeyInterval names, bool needsCount)
     {
-        if (node.Configuration.Placement.HasOtherCells || !node.HaveAllMembersSupported(DeletedRanges.FirstVersion))
+        if (!node.MayDeleteRanges)
             return null;
         long count;
         try

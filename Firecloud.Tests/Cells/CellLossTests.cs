@@ -10,6 +10,7 @@ using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Cells;
@@ -186,6 +187,16 @@ public sealed class CellLossTests
 
         Assert.False(ConfigurationSuccessors.MayFollow(map.ToRecord(1, epoch: 500_000), forced.Configuration, store));
         Assert.True(ConfigurationSuccessors.MayFollow(resumed, forced.Configuration, store));
+    }
+
+    [Fact]
+    public void Only_cell_resumes_above_every_epoch_that_deletions_of_ranges_can_have_reached()
+    {
+        var lost = ConfigurationSuccessors.AfterBootstrap(Make.Configuration(), SampleMaps.ClusterId, Rules.Protocol)!;
+
+        var resumed = CellResumption.ResumeAlone(lost, Rules.Protocol, Epochs.ClockOriginMs + 5_000_000);
+
+        Assert.Equal(5000u, resumed.Configuration.Epoch);
     }
 
     [Fact]

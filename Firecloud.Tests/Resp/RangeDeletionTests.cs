@@ -11,11 +11,13 @@ namespace Firecloud.Tests.Resp;
 public sealed class RangeDeletionTests
 {
     private const int Keys = PrefixDeletion.MinKeysAtOnce;
+    private const string Listener = "firecloud.resp.listen = \"127.0.0.1:0\"";
 
     [Fact]
     public async Task FLUSHDB_of_a_large_database_writes_no_tombstones_and_spares_other_databases_and_locks()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], Listener, onDisk: true);
+        await cluster.StartRespServerAsync(1);
         await using var client = await cluster.ConnectAsync(1);
         await client.PipelineAsync(["SET", "k:1", "kept"], ["SELECT", "1"], ["FIRECLOUD.LOCK", "k:1", "me", "600000"]);
         await FillAsync(client);
@@ -24,12 +26,28 @@ public sealed class RangeDeletionTests
 
         Assert.Equal("nil", await client.ExecuteAsync("GET", "k:1"));
         Assert.Equal(":1", await client.ExecuteAsync("APPEND", "k:2", "x"));
+        var info = await client.ExecuteAsync("INFO", "keyspace");
+        Assert.All(["db0:keys=1,", "db1:keys=1,"], line => Assert.Contains(line, info, StringComparison.Ordinal));
         Assert.Equal(":1", await client.ExecuteAsync("DBSIZE"));
         Assert.Equal("[\"k:2\"]", await client.ExecuteAsync("KEYS", "*"));
         Assert.Equal("nil", await client.ExecuteAsync("FIRECLOUD.LOCK", "k:1", "other", "600000"));
         Assert.Equal("\"kept\"", (await client.PipelineAsync(["SELECT", "0"], ["GET", "k:1"]))[1]);
         Assert.Equal(Epochs.First + 1, cluster.Node(1).Configuration.Epoch);
         await cluster.UntilAsync(0, status => status.Counters["storedKeys"] < 100 && status.Counters["tombstones"] == 0);
+    }
+
+    // The next cluster would start with lower fencing tokens.
+    [Fact, Trait("Category", "Extended")]
+    public async Task Cluster_in_memory_stays_in_the_first_epoch()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        await FillAsync(client);
+
+        Assert.Equal("+OK", await client.ExecuteAsync("FLUSHDB"));
+
+        Assert.Equal(":0", await client.ExecuteAsync("DBSIZE"));
+        Assert.Equal(Epochs.First, cluster.Node(0).Configuration.Epoch);
     }
 
     [Fact, Trait("Category", "Extended")]
@@ -47,7 +65,10 @@ public sealed class RangeDeletionTests
         Assert.Equal(Keys, await client.DeletePrefixAsync("k:"));
 
         await client.PutAsync("k:7", "new");
-        Assert.True(await watch.MoveNextAsync().AsTask().WaitAsync(Polling.Timeout));
+        do
+        {
+            Assert.True(await watch.MoveNextAsync().AsTask().WaitAsync(Polling.Timeout));
+        } while (watch.Current.Kind != WatchEventKind.Gap);
         Assert.False(cluster.Node(0).Configuration.DeletedRanges.IsEmpty);
         cluster.StartNode(2);
         await Polling.UntilAsync(

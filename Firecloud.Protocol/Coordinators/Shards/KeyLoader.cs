@@ -246,7 +246,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         state.Latest = record;
         context.Node.History.OnLoaded(state.Key, owner.Shard, record, context.NowMs);
         state.History = owner.ExpectsRetries ? new RetryHistory(record) : null;
-        state.KnownSinceMs = leaseStarts.OnRecordRead(record, owner.Ballot, isDecided);
+        state.KnownSinceMs = leaseStarts.OnRecordRead(state.Key, record, owner.Ballot, isDecided);
         if (record.Lock is { } held)
             state.LockedSinceMs = leaseStarts.GetWrittenByMs(held.Version, owner.Ballot, isDecided);
         if (isDecided)

@@ -35,13 +35,16 @@ internal sealed class ProposerNode
     /// <summary>Gets the time from which a time to live is measured, in Unix milliseconds.</summary>
     public long LatestWallMs => WallMs + ClockUncertaintyMs;
 
-    /// <summary>Gets or sets a function that returns true if all members can decode deleted ranges.</summary>
+    /// <summary>Gets or sets a function that returns true if the members are able to delete a range at once.</summary>
     public Func<bool> MayDeleteRanges { get; set; } = () => false;
 
     /// <summary>Gets or sets the monotonic time at which this node last started to delete a range, in milliseconds.</summary>
     public long LastRangeDeletionMs { get; set; } = long.MinValue;
 
     public LeaseClock Leases { get; } = new();
+
+    /// <summary>Gets the monotonic times from which this node has measured the leases that other owners wrote.</summary>
+    public Dictionary<(Key Key, RecordVersion Modified), long> InheritedLeaseStarts { get; } = [];
 
     public WriteHistory History { get; }
 

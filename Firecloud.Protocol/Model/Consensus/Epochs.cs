@@ -41,5 +41,8 @@ internal static class Epochs
         return Math.Max(savedEpoch + elapsed, Seconds(nowMs)) + RestoreJump;
     }
 
+    /// <summary>Returns the epoch that a cluster would have reached with one change per second since the origin.</summary>
+    public static uint FromClock(long wallMs) => (uint)Math.Min(Seconds(wallMs), MaxRestored);
+
     private static long Seconds(long timeMs) => Math.Max(0, timeMs - ClockOriginMs) / 1000;
 }

@@ -39,6 +39,14 @@ internal sealed record DeletedRanges(DeletedRange[] Items)
         return RecordVersion.None;
     }
 
+    /// <summary>Returns true if a range may have keys of a database.</summary>
+    public bool Affects(int database) =>
+        Array.Exists(Items, range =>
+            database == 0
+                ? range.Interval.Intersect(DatabaseKeys.Interval) != range.Interval
+                : range.Interval.Intersect(DatabaseKeys.ToKeys(database, KeyInterval.All)) is not null
+        );
+
     public DeletedRanges Add(IEnumerable<KeyInterval> intervals, uint epoch) =>
         new([.. Items, .. intervals.Select(interval => new DeletedRange(interval, epoch))]);
 }

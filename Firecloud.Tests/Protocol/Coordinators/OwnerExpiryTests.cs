@@ -339,6 +339,26 @@ public class OwnerExpiryTests
         Assert.Null(next.Run(6, Operation.Get).Value);
     }
 
+    // Each deletion of a range gives the owner a new ballot.
+    [Theory, InlineData(0), InlineData(1)]
+    public void Lease_expires_although_its_owner_keeps_taking_new_ballots(int writer)
+    {
+        var first = new OwnerHarness(_replicas, self: writer) { Key = LockKey }.BecomeOwner(_replicas.Stores[0].GetPromised(0));
+        first.Run(1, Operation.Put(Make.Bytes("v")) with { ExpiresAt = 5000, ExpiresFromNow = true, IsLease = true });
+        var owner = writer == 0 ? first : new OwnerHarness(_replicas) { Key = LockKey };
+        for (var now = 0; now <= 7000; now += 1000)
+        {
+            owner.Proposer.OnTick(now);
+            owner.Proposer.Context.Cell.StepDown();
+            owner.BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
+
+            var value = owner.Run((ulong)now + 2, Operation.Get).Value;
+
+            Assert.True(value is not null || now >= 5000, $"The lease expired too early, after {now} ms.");
+            Assert.True(value is null || now < 7000, $"The lease has not expired after {now} ms.");
+        }
+    }
+
     [Fact]
     public void Lease_expires_even_if_its_key_is_evicted_from_the_cache()
     {

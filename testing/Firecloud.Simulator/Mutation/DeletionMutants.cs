@@ -77,10 +77,10 @@ internal static class DeletionMutants
             new Patch("[|_finished == configuration.Votes.AllMembers|]", "!_finished.IsEmpty")
         ),
         PatchedMutants.Create(
-            "ErasureIsNotLogged",
-            "A replica erases a key of a deleted range without telling the watchers.",
+            "DeletionKeepsChangeLog",
+            "A replica does not tell the watchers that a range has been deleted.",
             DeletionSwarms.SingleKeys,
-            new Patch("[|onErased(key, new Record { Version = version, DedupWatermark = version }, metadata);|]", "")
+            new Patch("[|_changeLog.Interrupt();|]", "")
         ),
     ];
 }

@@ -171,8 +171,18 @@ internal static class RespInfo
         try
         {
             var totals = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, read => read.IsCurrent || !isNamed);
-            var used = (totals.Databases ?? []).Index().Where(each => each.Item.Keys > 0);
-            return [.. used.Select(each => ($"db{each.Index}", (object)FormatSize(each.Item)))];
+            List<(string, object)> fields = [];
+            foreach (var (database, total) in (totals.Databases ?? []).Index().Where(each => each.Item.Keys > 0))
+            {
+                // A listing is too slow for the INFO of a connecting client, which then has no line for this database.
+                var size =
+                    !total.HasDuplicates ? total
+                    : isNamed ? await ranges.ListSizeAsync(database)
+                    : default;
+                if (size.Keys > 0)
+                    fields.Add(($"db{database}", FormatSize(size)));
+            }
+            return [.. fields];
         }
         catch (RangeRefusedException)
         {

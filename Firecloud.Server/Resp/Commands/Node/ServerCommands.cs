@@ -118,9 +118,9 @@ internal static class ServerCommands
             ranges.User.Prefixes.Count > 0
                 ? null
                 : await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, read =>
-                    read.Databases?[call.Database] is { IsCurrent: true } or { Keys: <= MaxListedKeys }
+                    read.Databases?[call.Database] is { IsCurrent: true } or { HasDuplicates: true } or { Keys: <= MaxListedKeys }
                 );
-        var size = totals is { HasDuplicates: false } ? totals.Databases?[call.Database] : null;
+        var size = totals?.Databases?[call.Database] is { HasDuplicates: false } exact ? exact : (DatabaseSize?)null;
         var count = size is { IsCurrent: true } or { Keys: > MaxListedKeys }
             ? size.Value.Keys
             : (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, RangeExtent.Large)).Count;
