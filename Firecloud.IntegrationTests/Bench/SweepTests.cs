@@ -1,4 +1,5 @@
 using Firecloud.Bench.Sweep;
+using Firecloud.Client;
 using Firecloud.Server.Resp.Commands;
 using Xunit;
 
@@ -21,6 +22,17 @@ public sealed class SweepTests
 
         // DELIFEQ is a command of Valkey. The others do the work of EVAL_RO and FLUSHDB.
         Assert.Equal(["DELIFEQ", "EVALSHA_RO", "FLUSHALL"], supported.Select(spec => spec.Name).Except(measured));
+    }
+
+    [Fact]
+    public void Sweep_has_a_row_for_every_method_of_the_client()
+    {
+        var rows = Family.LoadAll().SelectMany(family => family.Rows).ToList();
+        var measured = ClientCalls.All.Keys.Where(name =>
+            rows.Exists(row => row.Contains($"@client {name} ", StringComparison.Ordinal))
+        );
+
+        Assert.Equal(["WithTimeout"], typeof(IFirecloudClient).GetMethods().Select(method => method.Name).Except(measured));
     }
 
     [Fact]

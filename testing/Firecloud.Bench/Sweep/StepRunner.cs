@@ -6,8 +6,10 @@ namespace Firecloud.Bench.Sweep;
 /// <summary>Runs the steps of one row at one server. A reply that is an error causes an <see cref="IOException"/>.</summary>
 /// <param name="port">The Redis port of the server.</param>
 /// <param name="otherClients">The number of clients that subscribe or block.</param>
+/// <param name="interfaces">The other interfaces of Firecloud, or null for Redis.</param>
 /// <param name="stop">The token that ends the row.</param>
-internal sealed class StepRunner(int port, int otherClients, CancellationToken stop) : IAsyncDisposable
+internal sealed class StepRunner(int port, int otherClients, OtherInterfaces? interfaces, CancellationToken stop)
+    : IAsyncDisposable
 {
     // No reply shows that a client has blocked.
     private static readonly TimeSpan FirstBlockDelay = TimeSpan.FromMilliseconds(300);
@@ -21,6 +23,11 @@ internal sealed class StepRunner(int port, int otherClients, CancellationToken s
     /// <exception cref="SocketException">The server refuses connections.</exception>
     public async Task RunAsync(string step)
     {
+        if (step.Split(" = ") is [var call, var equivalent])
+        {
+            await (interfaces?.RunAsync(call.Split(' '), stop) ?? RunAsync(equivalent));
+            return;
+        }
         var main = _main ??= await ConnectAsync();
         var commands = Template.Split(step);
         switch (commands[0])

@@ -9,7 +9,7 @@ using Process = Firecloud.TestSupport.Processes.Command;
 
 namespace Firecloud.Bench.Sweep;
 
-/// <summary>Compares the CPU time of every Redis data command with that of one Redis server that syncs each write.</summary>
+/// <summary>Compares the CPU time of each interface's calls with that of one Redis server that syncs each write.</summary>
 internal static class SweepCommand
 {
     private const string Settings = "firecloud { resp.allow-flushall = on, advanced.storage.scrub-rate = 0 }";
@@ -31,7 +31,10 @@ internal static class SweepCommand
 
     public static Command Create()
     {
-        var command = new Command("sweep", "Compare the CPU time of every Redis command with Redis, on small and large inputs.")
+        var command = new Command(
+            "sweep",
+            "Compare the CPU time of all commands and calls with Redis, on small and large inputs."
+        )
         {
             Only,
             Seed,
@@ -63,15 +66,23 @@ internal static class SweepCommand
             throw new SetupException(reason);
         var only = new Regex(options.GetValue(Only)!);
         var members = options.GetValue(Members);
-        var ports = FreePorts.Tcp(members + 1);
+        var ports = FreePorts.Tcp(members + 2);
+        var httpPort = ports[^1];
+        ports = ports[..^1];
         using var directory = new WorkDirectory();
         await using var cluster = CreateCluster(ports[..members]);
-        ServerProcess[] nodes = [.. Enumerable.Range(0, members).Select(node => cluster.Start(node))];
+        KeyValuePair<string, string>[] http = [new("FIRECLOUD__HTTP__LISTEN", $"127.0.0.1:{httpPort}")];
+        ServerProcess[] nodes =
+        [
+            .. Enumerable.Range(0, members).Select(node => cluster.Start(node, environment: node == members - 1 ? http : null)),
+        ];
+        using var interfaces = new OtherInterfaces(cluster, httpPort);
         await using var peer = StartRedis(ports[^1], directory.Path);
         await FirecloudNodes.WaitUntilServingAsync("Firecloud and Redis", [.. nodes, peer], ports);
+        await cluster.UntilReadyAsync();
         // The last member is not the owner, unless it is the only one.
-        var firecloud = new SweptServer(ports[members - 1], nodes, options.GetValue(Seed));
-        var redis = new SweptServer(ports[^1], [peer], options.GetValue(Seed));
+        var firecloud = new SweptServer(ports[members - 1], nodes, options.GetValue(Seed), interfaces);
+        var redis = new SweptServer(ports[^1], [peer], options.GetValue(Seed), interfaces: null);
         await firecloud.MeasureAsync(WarmUpRow, size: 1, WarmUp, stop);
 
         Console.WriteLine("Family | Row | Size: CPU time of Firecloud = multiple of Redis's | Faults");

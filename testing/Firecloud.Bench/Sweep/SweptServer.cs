@@ -14,7 +14,8 @@ internal sealed record Cost(double Micros, string? Refusal = null);
 /// <param name="port">The Redis port that receives the commands.</param>
 /// <param name="processes">The processes whose CPU time counts.</param>
 /// <param name="seed">The seed of the positions and texts.</param>
-internal sealed class SweptServer(int port, IReadOnlyList<ServerProcess> processes, int seed)
+/// <param name="interfaces">The other interfaces of Firecloud, or null for Redis.</param>
+internal sealed class SweptServer(int port, IReadOnlyList<ServerProcess> processes, int seed, OtherInterfaces? interfaces)
 {
     private const int Windows = 3;
 
@@ -29,7 +30,7 @@ internal sealed class SweptServer(int port, IReadOnlyList<ServerProcess> process
     /// <exception cref="SetupException">The server has refused a command.</exception>
     public async Task LoadAsync(Family family, int size, CancellationToken stop)
     {
-        await using var runner = new StepRunner(port, otherClients: 0, stop);
+        await using var runner = new StepRunner(port, otherClients: 0, interfaces, stop);
         try
         {
             foreach (var command in family.Fixture.Prepend("FLUSHALL").SelectMany(CreateTemplate(size).ExpandInParts))
@@ -46,7 +47,7 @@ internal sealed class SweptServer(int port, IReadOnlyList<ServerProcess> process
     {
         using var deadline = CancellationTokenSource.CreateLinkedTokenSource(stop);
         deadline.CancelAfter(RowTimeout);
-        await using var runner = new StepRunner(port, size, deadline.Token);
+        await using var runner = new StepRunner(port, size, interfaces, deadline.Token);
         var steps = row.Split(';', StringSplitOptions.TrimEntries);
         try
         {
