@@ -15,7 +15,7 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
   versions COMMIT   compare this build with the build of another commit
   networks COMMIT   compare this build with that commit over delayed and lossy links
   bulk [COMMIT]     compare recovery, repair, shard moves, backup, restore and expiration with that commit and etcd
-  sweep             compare the CPU time of every Redis command with Redis, on small and large inputs
+  sweep             compare the CPU time of all commands and calls with Redis, on small and large inputs
   abuse             measure a second user's latency under each known attack
 
 Other suites: transactions, ranges, collections, streams, cells, commits, watch, locks, logs.
@@ -32,12 +32,12 @@ case "${1:-}" in
         publish() {
             FIRECLOUD_PUBLISH=1 scripts/bench.sh "$@" --seconds 5 || { status=$?; [[ $status == 1 ]] || exit "$status"; }
         }
-        for suite in results transactions collections streams logs; do
+        for suite in results collections; do
             publish "$suite" --rounds 3 --warm 30 --max-warm 60
         done
         publish applications
         publish cells
-        publish bulk --ttl-seconds 0
+        publish bulk --only recovery,backup,restore,delete
         exit "$status" ;;
 esac
 

@@ -120,7 +120,7 @@ internal static class ApplicationsBench
 
     private static void Publish(Report report)
     {
-        var tables = $"{report.ToTable().ToMarkdown()}\n{CreateCostTable(report).ToMarkdown()}";
+        var tables = $"{report.ToTable(withTargets: false).ToMarkdown()}\n{CreateCostTable(report).ToMarkdown()}";
         ResultsPage.GetSection("applications").Write($"{tables}\n{report.Conditions}\n");
     }
 }

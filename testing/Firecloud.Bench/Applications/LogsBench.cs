@@ -15,10 +15,7 @@ internal static class LogsBench
         "Measure transactions that append to one log, and compare the work queue with XREADGROUP.",
         new Plan(Rounds: 5, Seconds: 2, WarmSeconds: 20) { MaxWarmSeconds = 90 },
         _ => CreateRows()
-    )
-    {
-        Publish = report => ResultsPage.Publish("logs", report),
-    };
+    );
 
     private const int Callers = 64;
     private const int Workers = 32;

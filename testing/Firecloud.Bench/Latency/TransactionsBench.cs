@@ -17,7 +17,6 @@ internal static class TransactionsBench
     )
     {
         PausesIdleStores = true,
-        Publish = report => ResultsPage.Publish("transactions", report),
     };
 
     private const int SharedRate = 2500;

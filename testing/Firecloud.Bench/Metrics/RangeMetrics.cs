@@ -38,7 +38,7 @@ internal static class RangeMetrics
     public static Row[] CompareWithEtcd(Metric firecloud, Metric etcd, int keys) =>
         [
             Row.Ratio("ranges", firecloud, etcd, PrefixRead, max: 1),
-            Row.Ratio("ranges", firecloud, etcd, OrderedRead, min: keys >= PrefixedKeys.BlockSize ? 0.5 : null),
+            Row.Ratio("ranges", firecloud, etcd, OrderedRead, min: keys >= PrefixedKeys.BlockSize ? 1 : null),
             Row.Ratio("ranges", firecloud, etcd, CountCpu, max: keys >= PrefixedKeys.BlockSize ? 3 : null),
             Row.Ratio("ranges", firecloud, etcd, WatchStart),
             new("ranges", firecloud[SlowestWatchStart]) { Max = 100, AppliesToEveryRound = true },

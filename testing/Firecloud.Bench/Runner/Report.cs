@@ -53,17 +53,24 @@ internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric
         return low < row.Min || high > row.Max ? Verdict.Missed : Verdict.Met;
     }
 
-    public Table ToTable()
+    /// <param name="withTargets">False for the manual, which shows only the figures.</param>
+    public Table ToTable(bool withTargets = true)
     {
-        var table = new Table("Measurement", "Measured at", "Value", "Compared with", "Value", "Ratio", "Target");
+        string[] header = ["Measurement", "Measured at", "Value", "Compared with", "Value", "Ratio", "Target"];
+        var columns = withTargets ? header.Length : header.Length - 1;
+        var table = new Table(header[..columns]);
         foreach (var row in rows.Where(row => !row.IsCheck || Judge(row) != Verdict.Met))
         {
             var (metric, quantity) = row.Measured;
-            var result = Evaluate(row) is { } spread ? (IsPartial(row) ? "~" : "") + spread.DisplayText : "";
+            var result =
+                Evaluate(row) is { } spread ? (IsPartial(row) ? "~" : "") + spread.DisplayText
+                : withTargets ? ""
+                : DescribeTarget(row);
             string[] values = row.Reference is { } reference
                 ? [FormatMedian(row.Measured), DescribeReference(metric, reference), FormatMedian(reference), result]
                 : [result, "", "", ""];
-            table.Add([$"{metric.Title}: {quantity}", metric.Contender.Title, .. values, DescribeTarget(row)]);
+            string[] cells = [$"{metric.Title}: {quantity}", metric.Contender.Title, .. values, DescribeTarget(row)];
+            table.Add(cells[..columns]);
         }
         return table;
     }

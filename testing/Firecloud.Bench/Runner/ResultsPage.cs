@@ -9,5 +9,5 @@ internal static class ResultsPage
 
     /// <summary>Replaces the named section with a report's table and conditions.</summary>
     public static void Publish(string section, Report report) =>
-        GetSection(section).Write($"{report.ToTable().ToMarkdown()}\n{report.Conditions}\n");
+        GetSection(section).Write($"{report.ToTable(withTargets: false).ToMarkdown()}\n{report.Conditions}\n");
 }

@@ -86,7 +86,7 @@ internal static class ResultsBench
 
     private static void Publish(Report report)
     {
-        PageRatios.Write($"{report.ToTable().ToMarkdown()}\n{report.Summary}\n{report.Conditions}\n");
+        PageRatios.Write($"{report.ToTable(withTargets: false).ToMarkdown()}\n{report.Conditions}\n");
         PageSummary.Write(FormatSummary(report));
         ReadmeSummary.Write(FormatReadme(report));
     }

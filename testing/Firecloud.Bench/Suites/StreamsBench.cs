@@ -14,10 +14,7 @@ internal static class StreamsBench
         "Measure XADD compared with RPUSH, and XADD on a stream with --keys entries.",
         new Plan(Rounds: 5, Seconds: 2, WarmSeconds: 30) { Keys = 1_000_000, MaxWarmSeconds = 50 },
         plan => CreateAppendRows(plan.Keys)
-    )
-    {
-        Publish = report => ResultsPage.Publish("streams", report),
-    };
+    );
 
     private const int ShortLength = 10_000;
     private const int EntriesPerPipeline = 1000;
