@@ -144,8 +144,12 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
         HasDueResponses = false;
     }
 
-    /// <summary>Changes the log's ID, which tells its readers that keys have changed without an entry.</summary>
-    public void Interrupt() => LogId = 0;
+    /// <summary>Resets the log's ID and age, which tells its readers that keys have changed without an entry.</summary>
+    public void Interrupt()
+    {
+        LogId = 0;
+        _startedMs = -1;
+    }
 
     /// <summary>Adds a response to the outbox for every pending poll request that is due.</summary>
     public void SendDueResponses(ReplicaOutbox outbox, uint epoch)
@@ -229,7 +233,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
             epoch,
             request.Nonce,
             LogId,
-            _nowMs - Math.Max(0, _startedMs),
+            _startedMs < 0 ? 0 : _nowMs - _startedMs,
             after,
             changes,
             IsCaughtUp: after + changes.Count == _changes.Next

@@ -82,5 +82,11 @@ internal static class DeletionMutants
             DeletionSwarms.SingleKeys,
             new Patch("[|_changeLog.Interrupt();|]", "")
         ),
+        PatchedMutants.Create(
+            "InterruptedLogKeepsItsAge",
+            "A change log seems to reach back before the deletion that has interrupted it.",
+            DeletionSwarms.SingleKeys,
+            new Patch("LogId = 0; [|_startedMs = -1;|]", "")
+        ),
     ];
 }
