@@ -89,7 +89,7 @@ internal sealed class NodeContext
 
     /// <summary>Returns true if the cluster can delete a range at once.</summary>
     /// <remarks>
-    /// That raises the epoch. A cluster in memory starts again in the first epoch, and would then issue lower fencing tokens.
+    /// That raises the epoch. A cluster in memory restarts in the first epoch, and would then issue lower fencing tokens.
     /// </remarks>
     public bool MayDeleteRanges(PeerDirectory peers) =>
         Settings.Storage.IsOnDisk

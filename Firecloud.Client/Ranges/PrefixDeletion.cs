@@ -16,7 +16,7 @@ internal static class PrefixDeletion
     public const string EmptyPrefixError = "The prefix is empty, which would delete every key. Specify at least one byte.";
 
     /// <summary>The number of keys from which a range is deleted at once, which interrupts all clients briefly.</summary>
-    public const int MinKeysAtOnce = 10_000;
+    public const int MinRangeKeys = 10_000;
 
     // A blind write is the cheapest way to delete, and the listing has already shown that the key exists.
     private static readonly Operation BlindDelete = Operation.Delete() with { IsBulk = true };
@@ -37,12 +37,12 @@ internal static class PrefixDeletion
 
         async Task<long> DeleteAsync()
         {
-            var mayDeleteAtOnce = await SendNoticeAsync(store, range, stop).ConfigureAwait(false);
+            var mayDeleteRange = await SendNoticeAsync(store, range, stop).ConfigureAwait(false);
             var total = await FirecloudScans.CountForProgressAsync(store, [range], progress, stop).ConfigureAwait(false);
             var step = new ProgressStep("delete", progress) { Total = total };
-            if (mayDeleteAtOnce && progress is null)
+            if (mayDeleteRange && progress is null)
                 total = await FirecloudScans.CountAsync(store, range, stop).ConfigureAwait(false);
-            if (mayDeleteAtOnce && total >= MinKeysAtOnce)
+            if (mayDeleteRange && total >= MinRangeKeys)
             {
                 var operation = RangeDeletionCodec.CreateOperation([DatabaseKeys.ToKeys(database, range.Remaining)]);
                 var results = await store

@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Cluster;
 
 /// <summary>Finds out when every member has erased the deleted ranges, so that the configuration can forget them.</summary>
 /// <param name="self">The member slot of the local node.</param>
-/// <param name="firstDelayMs">The time from the start of an epoch until the first question, in milliseconds.</param>
+/// <param name="firstDelayMs">The time from the start of an epoch until the first request, in milliseconds.</param>
 internal sealed class ErasureSurvey(int self, int firstDelayMs)
 {
     private const int IntervalMs = 1000;

@@ -232,7 +232,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <param name="needsCount">False if the caller ignores the number of deleted keys, which may then be too low.</param>
     public async Task<RangeDeletion> DeleteAsync(KeyInterval interval, long limit, bool needsCount = true)
     {
-        if (limit == NoLimit && await TryDeleteAtOnceAsync(interval, needsCount) is { } deletion)
+        if (limit == NoLimit && await TryDeleteRangeAsync(interval, needsCount) is { } deletion)
             return deletion;
         var pages = ReadResponsesAsync(CreateRequest(interval, RangeExtent.Keys) with { Limit = MaxDeletionPageKeys }, limit);
         return await PrefixDeletion.DeletePagesAsync(
@@ -246,7 +246,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     }
 
     // Returns null if the keys must be deleted individually.
-    private async Task<RangeDeletion?> TryDeleteAtOnceAsync(KeyInterval names, bool needsCount)
+    private async Task<RangeDeletion?> TryDeleteRangeAsync(KeyInterval names, bool needsCount)
     {
         if (!node.MayDeleteRanges)
             return null;
@@ -255,13 +255,13 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         {
             count = needsCount
                 ? (await CountAsync(names, NoLimit, RangeExtent.Large)).Count
-                : (await ReadKeysAsync(names, PrefixDeletion.MinKeysAtOnce)).Count;
+                : (await ReadKeysAsync(names, PrefixDeletion.MinRangeKeys)).Count;
         }
         catch (RangeRefusedException e)
         {
             return new RangeDeletion(Deleted: 0, names, e.Result);
         }
-        if (count < PrefixDeletion.MinKeysAtOnce)
+        if (count < PrefixDeletion.MinRangeKeys)
             return null;
         var operation = RangeDeletionCodec.CreateOperation([.. Scope.GetParts(DatabaseKeys.ToKeys(Database ?? 0, names))]);
         var call = new PendingCall(ConfigurationRecord.Key, operation, node.Settings.RequestTimeoutMs) { Flow = Flow };

@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Resp;
 /// <summary>Tests the deletion of ranges that are large enough to be deleted at once.</summary>
 public sealed class RangeDeletionTests
 {
-    private const int Keys = PrefixDeletion.MinKeysAtOnce;
+    private const int Keys = PrefixDeletion.MinRangeKeys;
     private const string Listener = "firecloud.resp.listen = \"127.0.0.1:0\"";
 
     [Fact]

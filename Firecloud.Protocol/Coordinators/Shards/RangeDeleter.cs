@@ -34,7 +34,7 @@ internal sealed class RangeDeleter(ProposerContext context)
 
     private ShardOwner Owner => context.Log.Owner;
 
-    /// <summary>Returns true if a request must be sent again later. The other nodes may still read the configuration.</summary>
+    /// <summary>Returns true if a request must be retried later. The other nodes may still read the configuration.</summary>
     public bool Delays(Request request) =>
         IsActive && (request.Key != ConfigurationRecord.Key || request.Operation.Kind == OperationKind.DeleteRange);
 

@@ -5,7 +5,7 @@ namespace Firecloud.Bench.Sweep;
 /// <summary>Defines the calls of the .NET client that a row can name after <c>@client</c>.</summary>
 internal static class ClientCalls
 {
-    private static readonly TimeSpan LongLife = TimeSpan.FromHours(1);
+    private static readonly TimeSpan TimeToLive = TimeSpan.FromHours(1);
 
     /// <summary>Gets the calls by the name of their method. Each receives the further words of its step.</summary>
     public static IReadOnlyDictionary<string, Func<IFirecloudClient, string[], Task>> All { get; } =
@@ -21,7 +21,7 @@ internal static class ClientCalls
             ["CompareAndSetAsync"] = (client, words) => client.CompareAndSetAsync(words[0], (StoreValue)words[1], words[2]),
             ["CompareAndDeleteAsync"] = (client, words) => client.CompareAndDeleteAsync(words[0], (StoreValue)words[1]),
             ["UpdateAsync"] = (client, words) => client.UpdateAsync(words[0], _ => EntryChange.Set(words[1])),
-            ["ExpireAsync"] = (client, words) => client.ExpireAsync(words[0], LongLife),
+            ["ExpireAsync"] = (client, words) => client.ExpireAsync(words[0], TimeToLive),
             ["IncrementAsync"] = (client, words) => client.IncrementAsync(words[0]),
             ["ExecuteAsync"] = (client, words) =>
                 client.ExecuteAsync(new Txn().Then(ToPairs(words).Select(pair => TxnOperation.Put(pair.Key, pair.Value)))),
