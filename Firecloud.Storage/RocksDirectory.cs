@@ -506,9 +506,6 @@ internal sealed class RocksDirectory : IDisposable
         return expected;
     }
 
-    /// <summary>Decodes the payload of a stored value, which is the part after the checksum.</summary>
-    public delegate T PayloadReader<out T>(ref ByteReader reader);
-
     // The protocol reserves the store IDs 0 and ulong.MaxValue.
     private static ulong NewStoreId() =>
         Math.Clamp(BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong))), 1, ulong.MaxValue - 1);

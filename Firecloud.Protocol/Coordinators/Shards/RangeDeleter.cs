@@ -5,7 +5,6 @@
 // epoch once the record may be chosen. Like a log slot, its key is read and written again in every takeover.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Coordinators.Shards;
@@ -116,7 +115,7 @@ internal sealed class RangeDeleter(ProposerContext context)
             && stored.Epoch == installed.Epoch
             && intervals.Length > 0
             && stored.DeletedRanges.Items.Length + intervals.Length <= DeletedRanges.MaxCount
-            && Array.TrueForAll(intervals, RangeScope.Unrestricted.Contains);
+            && Array.TrueForAll(intervals, each => !each.IsEmpty && each.Intersect(ReservedKeys.Interval) is null);
         // A full store needs its space back at once, and may be unable to empty the log.
         return isPossible && context.Reachability.DiskFullMembers.IsEmpty && context.Node.MayDeleteRanges() ? current : null;
     }

@@ -19,6 +19,9 @@ internal static class ReservedKeys
     /// <summary>Gets the interval that contains exactly the reserved keys.</summary>
     public static KeyInterval Interval { get; } = KeyInterval.ForPrefix(Prefix.ToArray());
 
+    /// <summary>Gets the key of the cluster's configuration.</summary>
+    public static Key Configuration { get; } = CreateInHashSlot(0, "configuration"u8);
+
     /// <summary>Returns true if the key is reserved, which means that clients cannot use it for data.</summary>
     /// <param name="key">The key to test.</param>
     public static bool Contains(Key key) => Contains(key.Span);

@@ -77,7 +77,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
             ? keys.Select(each => ValidateStored(each.Span, 0)).FirstOrDefault(error => error is not null)
         : operation.Kind == OperationKind.Snapshot || LastBackup.IsAccess(key, operation) ? null
         : operation.Kind == OperationKind.DeleteRange
-            ? key == ConfigurationRecord.Key ? null
+            ? key == ReservedKeys.Configuration ? null
                 : "The deletion of a range requires the key of the configuration."
         : PageKeys.Contains(key.Span) ? ValidatePage(key, operation)
         : operation.Kind == OperationKind.Commit && !TransactionKeys.IsSlot(key.Span) ? "A commit requires a commit slot."

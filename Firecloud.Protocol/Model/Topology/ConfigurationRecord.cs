@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Model;
 internal sealed record ConfigurationRecord(Configuration Configuration)
 {
     /// <summary>The reserved key under which the record is stored.</summary>
-    public static readonly Key Key = ReservedKeys.CreateInHashSlot(0, "configuration"u8);
+    public static readonly Key Key = ReservedKeys.Configuration;
 
     /// <summary>
     /// Gets the revision, which increases with each update within an epoch and restarts at 0 in each new epoch.
