@@ -89,6 +89,7 @@ internal sealed class RangeScanReader(FirecloudClient client)
 
     private async Task<RangeResponse> ReadPageAsync(RangeRequest request, CancellationToken cancellationToken)
     {
+        OperationResult? cause = null;
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false))
         {
             var timeoutMs = (int)Math.Max((Timeout - clock.Elapsed).TotalMilliseconds, Timeout.TotalMilliseconds / 4);
@@ -106,8 +107,11 @@ internal sealed class RangeScanReader(FirecloudClient client)
             cancellationToken.ThrowIfCancellationRequested();
             if (page.Refusal is not { } refusal)
                 return page;
+            // The last attempt may be too short to learn the cause again, so its timeout must not hide an earlier refusal.
+            if (cause is null || refusal.Reason != RefusalCode.TimedOut)
+                cause = refusal;
             if (refusal.Reason is RefusalCode.BadRequest or RefusalCode.PermissionDenied || clock.Elapsed > Timeout)
-                throw ResultConverter.GetException(refusal, cancellationToken)!;
+                throw ResultConverter.GetException(cause.Value, cancellationToken)!;
         }
     }
 }
