@@ -95,6 +95,12 @@ internal sealed class MemoryRecordStore : IOpenStore
     public DatabaseTotals Databases { get; } = new();
 
     /// <inheritdoc/>
+    public BlockIndex Blocks { get; init; } = new();
+
+    /// <inheritdoc/>
+    public Observations Observations { get; } = new();
+
+    /// <inheritdoc/>
     public PageTotals Pages { get; private set; }
 
     /// <inheritdoc/>
@@ -193,6 +199,8 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <inheritdoc/>
     public bool IsSynced(int shard, Key key) => true;
 
+    public bool IsSynced(IReadOnlyList<KeyInterval> intervals) => true;
+
     public bool IsPromiseSynced(int shard) => true;
 
     /// <inheritdoc/>
@@ -244,6 +252,8 @@ internal sealed class MemoryRecordStore : IOpenStore
         OnStored?.Invoke(key, after.Record);
         Totals = metadata.UpdateTotals(Totals, key, before);
         Databases.OnReplaced(key, before, metadata);
+        Blocks.OnReplaced(key, before, metadata);
+        Observations.OnReplaced(key);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
         _indexBytes += (after.Record.Exists ? GetIndexBytes(key, metadata) : 0) - (slot < 0 ? 0 : GetIndexBytes(key, before));
         var sortedBytes = leaf.SortedBytes;

@@ -133,6 +133,10 @@ internal sealed class RocksChanges
     public bool IsSynced(int shard, Key key) =>
         CrashVector is null && !PurgeWatermarks.ContainsKey(shard) && !Records.ContainsKey(key);
 
+    /// <summary>Returns true if these unsynced changes affect neither the intervals nor any member's incarnation number.</summary>
+    public bool IsSynced(IReadOnlyList<KeyInterval> intervals) =>
+        CrashVector is null && !Records.Keys.Any(key => KeyInterval.AnyContains(intervals, key));
+
     /// <summary>
     /// Returns true if these unsynced changes affect neither the shard's promised ballot nor any member's incarnation number.
     /// </summary>

@@ -147,6 +147,12 @@ internal sealed class RocksRecordStore : IOpenStore
     public DatabaseTotals Databases { get; } = new();
 
     /// <inheritdoc/>
+    public BlockIndex Blocks { get; } = new();
+
+    /// <inheritdoc/>
+    public Observations Observations { get; } = new();
+
+    /// <inheritdoc/>
     public PageTotals Pages { get; private set; }
 
     /// <inheritdoc/>
@@ -376,6 +382,10 @@ internal sealed class RocksRecordStore : IOpenStore
         EnsureUsable(_pending).IsSynced(shard, key) && (_syncTask.IsCompleted || _syncing.IsSynced(shard, key));
 
     /// <inheritdoc/>
+    public bool IsSynced(IReadOnlyList<KeyInterval> intervals) =>
+        EnsureUsable(_pending).IsSynced(intervals) && Syncing.IsSynced(intervals);
+
+    /// <inheritdoc/>
     public bool IsPromiseSynced(int shard) =>
         EnsureUsable(_pending).IsPromiseSynced(shard) && (_syncTask.IsCompleted || _syncing.IsPromiseSynced(shard));
 
@@ -527,6 +537,8 @@ internal sealed class RocksRecordStore : IOpenStore
         _totals = metadata.UpdateTotals(_totals, key, before);
         _pending.Totals = _totals;
         Databases.OnReplaced(key, before, metadata);
+        Blocks.OnReplaced(key, before, metadata);
+        Observations.OnReplaced(key);
         _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
         LargeValues.Trees.Set(key, after.Record.ValueKind);

@@ -58,6 +58,15 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     /// <summary>Gets the number of pages after which a large snapshot ends. It applies only within the node.</summary>
     public long MaxPages { get; init; } = long.MaxValue;
 
+    /// <summary>
+    /// Gets a value indicating whether the response is a snapshot if the replicas alone prove one, and is empty otherwise. It
+    /// applies only within the node.
+    /// </summary>
+    public bool IsQuiet { get; init; }
+
+    /// <summary>Gets a value indicating whether the response needs only the number of all keys in the interval.</summary>
+    public bool IsOnlyCount => IsCount && Limit == int.MaxValue; // With a limit, it must also say where the count has ended.
+
     /// <summary>Gets a value indicating whether the node may return the number of keys instead of the keys.</summary>
     public bool IsCount { get; init; }
 
@@ -270,6 +279,15 @@ internal sealed record RangeSliceRequest(
     /// <summary>Gets a value indicating whether the slice includes <see cref="RangeSlice.Promises"/>.</summary>
     public bool WithPromises { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether the local replica observes the keys of the slice, until a request for
+    /// <see cref="RangeSliceContent.Unchanged"/> with the same nonce. It applies only within the node.
+    /// </summary>
+    public bool IsObserved { get; init; }
+
+    /// <summary>Gets the parts of the interval to summarize or to check for changes.</summary>
+    public IReadOnlyList<KeyInterval> Parts { get; init; } = [];
+
     /// <summary>Gets the component that receives the requested slice of records.</summary>
     public SliceReader Reader { get; init; } = SliceReader.Client;
 
@@ -331,6 +349,12 @@ internal enum RangeSliceContent : byte
 
     /// <summary>The slice contains whole records and their hash, for streaming.</summary>
     Records = 4,
+
+    /// <summary>The slice contains only <see cref="RangeSlice.Summary"/>.</summary>
+    Summary = 5,
+
+    /// <summary>The slice only says whether an observed one <see cref="RangeSlice.IsSame"/>. It applies within the node.</summary>
+    Unchanged = 6,
 }
 
 /// <summary>The first records that one replica stored in an interval at one moment.</summary>
@@ -357,6 +381,9 @@ internal sealed record RangeSlice(
 
     /// <summary>Gets a hash of the ballots that the responder has promised, or null if it was not requested.</summary>
     public ulong? Promises { get; init; }
+
+    /// <summary>Gets the summary, or null if it was not requested or the responder needs another request to complete it.</summary>
+    public RangeSummary? Summary { get; init; }
 
     /// <inheritdoc cref="ReplicaResponse.GapNumber"/>
     public ulong GapNumber { get; init; }

@@ -34,8 +34,7 @@ internal sealed class ListedRange(RangeRequest request, RangeScope scope, long s
 
     public long SizeInBytes { get; private set; }
 
-    // With a limit, the response must also say at which key the count has ended.
-    private bool KeepsOnlyHashes => request is { IsCount: true, Limit: int.MaxValue };
+    private bool KeepsOnlyHashes => request.IsOnlyCount;
 
     public static long GetSize(Key key, byte[]? value) => EntryOverheadBytes + key.Length + (value?.Length ?? 0);
 

@@ -78,6 +78,9 @@ internal sealed class RangeRead(
     /// <summary>Gets or sets the round that is waiting for slices of records from the replicas, or null.</summary>
     public RangeRound? Round { get; set; }
 
+    /// <summary>Gets or sets the steps of that round if the request <see cref="RangeRequest.IsQuiet"/>, or null.</summary>
+    public QuietRound? Quiet { get; set; }
+
     /// <summary>Gets or sets a value indicating whether the read has had to wait for the rounds of other reads.</summary>
     public bool HasQueued { get; set; }
 

@@ -5,7 +5,8 @@
 // undecided with ordinary gets. Only a few rounds wait for slices at a time, because a replica cannot vote while it reads a
 // slice. The principals take turns, so a long scan delays another principal's read by about one slice.
 //
-// If the local cell does not serve every shard in the epoch of a round, the read is passed to CrossCellReader.
+// If the local cell does not serve every shard in the epoch of a round, the read is passed to CrossCellReader. A quiet read
+// has rounds of another kind (see QuietRound).
 //
 // Slices may be delayed, duplicated or lost.
 using Firecloud.Protocol.Coordinators.Quorums;
@@ -150,12 +151,18 @@ internal sealed class RangeReader(
             _gapNumbers[slice.From] = slice.GapNumber;
             _awaitingSlices.Remove(read);
             StartRound(read, nowMs);
+            StartRounds(nowMs);
             return;
         }
-        round.Add(slice);
+        var isValid = round.Add(slice);
         if (round.Selected.Contains(slice.From))
             _nearest.RecordLatency(slice.From, nowMs - round.StartedMs);
-        if (round.HasQuorum && (round.Consulted - round.Counted).IsEmpty)
+        if (read.Quiet is { } quiet)
+        {
+            if (isValid && round.Selected.Contains(slice.From))
+                ContinueQuietRound(read, quiet.OnSlice(slice, wallMs), nowMs);
+        }
+        else if (round.HasQuorum && (round.Consulted - round.Counted).IsEmpty)
             Merge(read, round, nowMs, wallMs);
     }
 
@@ -228,6 +235,12 @@ internal sealed class RangeReader(
         {
             if (read.Round is not { } round || nowMs < round.RetryAtMs)
                 continue;
+            if (read.Quiet is not null)
+            {
+                _nearest.RecordLatency(round.Selected.Single(), 2 * (nowMs - round.StartedMs));
+                Respond(read, QuietRound.NotQuiet);
+                continue;
+            }
             if (round.HasQuorum)
             {
                 Merge(read, round, nowMs, wallMs);
@@ -343,7 +356,9 @@ internal sealed class RangeReader(
         var isIncomplete = read.CellRequest is null && !_hasAllKeys;
         // A response states which shards this cell serves. That can change with the epoch, so it must not span two epochs.
         var hasLeftEpoch = read.CellRequest is not null && read.Configuration?.Epoch != _configuration.Epoch;
-        if (read.HasProgress && (isIncomplete || hasLeftEpoch))
+        if (read.Request.IsQuiet && (isIncomplete || !HasQuorum))
+            Respond(read, QuietRound.NotQuiet);
+        else if (read.HasProgress && (isIncomplete || hasLeftEpoch))
             Respond(read, read.CreateResponse());
         else if (isIncomplete)
         {
@@ -388,21 +403,60 @@ internal sealed class RangeReader(
 
     private void StartRound(RangeRead read, long nowMs)
     {
+        if (read.Request.IsQuiet)
+        {
+            StartQuietRound(read, nowMs);
+            return;
+        }
         var request = read.CreateSliceRequest(self, ++_nonce);
         var members = _nearest.SelectNext(_usable - _suspected) & _usable;
-        read.Round = new RangeRound(request, _configuration, _rules)
-        {
-            GapNumbers = _gapNumbers,
-            Selected = members,
-            StartedMs = nowMs,
-            RetryAtMs = nowMs + HedgeDelayMs + (long)Math.Min(RetryIntervalMs, _nearest.GetHedgeDelayMs(members)),
-        };
-        _awaitingSlices.Add(read);
+        Await(AddRound(read, request), members, nowMs);
         // The local replica supplies the values if it can, so that they do not cross the network twice.
         var needsRemoteValues = request.Content != RangeSliceContent.Values || !members.Contains(self);
         var remote = needsRemoteValues ? request : request with { Content = RangeSliceContent.KeysOfValueSlice };
         foreach (var member in members)
             SliceRequests.Add((member, member == self ? request : remote));
+    }
+
+    private void StartQuietRound(RangeRead read, long nowMs)
+    {
+        var request = QuietRound.CreateRequest(read.Request, read.Scope, _configuration, self, ++_nonce);
+        if (request is null || _nearest.SelectPartner(_usable - _suspected) is not { } partner)
+        {
+            Respond(read, QuietRound.NotQuiet);
+            return;
+        }
+        read.Quiet = new QuietRound(read.Request, read.Scope, AddRound(read, request), partner);
+        ContinueQuietRound(read, (self, request), nowMs);
+    }
+
+    private void ContinueQuietRound(RangeRead read, (int Member, RangeSliceRequest Request)? next, long nowMs)
+    {
+        if (next is { } step)
+        {
+            Await(read.Round!, [step.Member], nowMs);
+            SliceRequests.Add(step);
+            return;
+        }
+        _awaitingSlices.Remove(read);
+        if (read.Quiet!.Result is { } response)
+            Respond(read, response);
+        else
+            Enqueue(read);
+        StartRounds(nowMs);
+    }
+
+    private RangeRound AddRound(RangeRead read, RangeSliceRequest request)
+    {
+        _awaitingSlices.Add(read);
+        return read.Round = new RangeRound(request, _configuration, _rules) { GapNumbers = _gapNumbers };
+    }
+
+    private void Await(RangeRound round, MemberSet members, long nowMs)
+    {
+        round.Selected = members;
+        round.StartedMs = nowMs;
+        round.RetryAtMs = nowMs + HedgeDelayMs + (long)Math.Min(RetryIntervalMs, _nearest.GetHedgeDelayMs(members));
     }
 
     // Ends a read early. The keys of completed rounds are returned, so that the client's retry does not repeat those rounds.

@@ -1,5 +1,6 @@
-// One attempt to read intervals at one instant (see docs/internals/snapshots.md). It opens a mark in each cell, lists the keys,
-// and replaces those that the owners report as changed. Every other key had one value from the mark to the check.
+// One attempt to read intervals at one instant (see docs/internals/snapshots.md). Unless a quiet read succeeds, it opens a mark
+// in each cell, lists the keys, and replaces those that the owners report as changed. Every other key had one value from the mark
+// to the check.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -30,6 +31,7 @@ internal interface ISnapshotHost
 internal sealed class SnapshotAttempt(RangeRead read, ClusterMap map, ISnapshotHost host, long seed)
 {
     private const int DrainIntervalMs = 500;
+    private const int QuietTimeDivisor = 6;
 
     private readonly ListedRange[] _ranges = [.. read.Request.GetAll().Select(each => new ListedRange(each, read.Scope, seed))];
     private readonly Dictionary<Key, RangeEntry?> _changes = [];
@@ -55,6 +57,13 @@ internal sealed class SnapshotAttempt(RangeRead read, ClusterMap map, ISnapshotH
 
     private long RemainingMs => read.DeadlineMs - host.NowMs;
 
+    // A count is worth several tries, because a mark makes it list every key.
+    private int QuietReads =>
+        Request is not { Transaction: null, Others: [], IsBulk: false, MissingShards.IsEmpty: true } || map.HasSeveralLiveCells
+            ? 0
+        : Request.IsOnlyCount ? 3
+        : 1;
+
     // The other half of the time is left for the check.
     private bool IsOutOfTime => RemainingMs < Request.TimeoutMs / 2;
 
@@ -62,6 +71,19 @@ internal sealed class SnapshotAttempt(RangeRead read, ClusterMap map, ISnapshotH
 
     public IEnumerable<Phase> Run()
     {
+        for (var i = 0; i < QuietReads; i++)
+        {
+            var quiet = Request with { IsQuiet = true, TimeoutMs = (int)Math.Max(1, RemainingMs / QuietTimeDivisor) };
+            var step = new Phase([], RemainingMs) { Range = quiet };
+            yield return step;
+            if (step.RangeResult is { IsSnapshot: true })
+            {
+                End(step.RangeResult);
+                yield break;
+            }
+            if (step.RangeResult!.Refusal is not null)
+                break;
+        }
         foreach (var phase in Open())
             yield return phase;
         while (!_hasEnded)

@@ -64,6 +64,12 @@ internal interface IRecordStore
     /// <summary>Gets the shares of the databases in <see cref="Totals"/>.</summary>
     DatabaseTotals Databases { get; }
 
+    /// <summary>Gets the summaries of the intervals that have been read recently.</summary>
+    BlockIndex Blocks { get; }
+
+    /// <summary>Gets the intervals whose next change is of interest.</summary>
+    Observations Observations { get; }
+
     /// <summary>Returns the number of stored keys of a shard, including tombstones, without reading any record.</summary>
     long GetCount(int shard)
     {
@@ -202,6 +208,9 @@ internal interface IRecordStore
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to check.</param>
     bool IsSynced(int shard, Key key);
+
+    /// <summary>Returns true if all records of the intervals are durable.</summary>
+    bool IsSynced(IReadOnlyList<KeyInterval> intervals);
 
     /// <summary>
     /// Returns true if the shard's promised ballot is durable, so that it can be sent in a response without waiting for a sync.

@@ -8,7 +8,7 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>Reads slices of a replica's records for range reads and streams. No state is kept between slices.</summary>
+/// <summary>Reads slices of a replica's records for range reads and streams.</summary>
 internal static class RangeSliceServer
 {
     /// <summary>
@@ -33,6 +33,9 @@ internal static class RangeSliceServer
     // The maximum slice size. The transport drops any message that is more than 2 MiB larger than the maximum record size.
     private const int MaxSliceBytes = 1 << 20;
 
+    // An observed slice does not cross the network, and is a whole page for its client.
+    private const int ObservedSliceBytes = 160 << 10;
+
     /// <summary>Returns the slice size for bulk reads, given the slice size for ordinary reads, in bytes.</summary>
     public static int GetBulkSliceBytes(int maxBytes) => Math.Min(BulkSliceFactor * maxBytes, MaxSliceBytes);
 
@@ -56,9 +59,14 @@ internal static class RangeSliceServer
         RefilledKeys? refilled = null
     )
     {
-        maxBytes = request.Reader == SliceReader.Client ? Math.Min(maxBytes, MaxSliceBytes) : GetBulkSliceBytes(maxBytes);
+        maxBytes =
+            request.IsObserved ? ObservedSliceBytes
+            : request.Reader == SliceReader.Client ? Math.Min(maxBytes, MaxSliceBytes)
+            : GetBulkSliceBytes(maxBytes);
         if (request.Content == RangeSliceContent.Records)
             return ReadRecords(store, configuration, self, request, maxBytes);
+        if (request.Content is RangeSliceContent.Summary or RangeSliceContent.Unchanged)
+            return DescribeParts(store, configuration, self, request, marks);
         var entries = new List<SliceEntry>();
         var maxRecords = Math.Clamp(request.MaxRecords, 1, request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
         var keyBytes = 0;
@@ -97,7 +105,7 @@ internal static class RangeSliceServer
             keyBytes += key.Length + EntryOverheadBytes;
             valueBytes += (stored.Record.Value?.Length ?? 0) + stored.UnreadBytes;
         }
-        return new RangeSlice(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore)
+        var slice = new RangeSlice(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore)
         {
             Totals = store.Totals with { Locked = store.Totals.Locked + marks.Count },
             Databases = RangeRequest.IsForStatistics(request.Interval) ? CountDatabases(store, marks) : null,
@@ -105,6 +113,30 @@ internal static class RangeSliceServer
             LastSkipped = lastSkipped,
             Promises = request.WithPromises ? HashPromises(store, configuration) : null,
         };
+        if (request.IsObserved)
+            store.Observations.Start(request.Nonce, [request.Interval.Through(slice.End, request.IsReverse)]);
+        return slice;
+    }
+
+    private static RangeSlice DescribeParts(
+        IRecordStore store,
+        Configuration configuration,
+        int self,
+        RangeSliceRequest request,
+        LogMarks marks
+    )
+    {
+        var slice = new RangeSlice(self, configuration.Epoch, request.Nonce, store.CrashVector, [], HasMore: false)
+        {
+            GapNumber = marks.GapNumber,
+        };
+        var hasLoggedWrite = marks.Count > 0 && marks.Keys.Any(key => KeyInterval.AnyContains(request.Parts, key));
+        if (request.Content == RangeSliceContent.Unchanged)
+            return slice with { IsSame = store.Observations.End(request.Nonce) && !hasLoggedWrite };
+        var summary = hasLoggedWrite ? RangeSummary.Unknown : store.Blocks.Summarize(store, request.Parts);
+        if (request.IsObserved)
+            store.Observations.Start(request.Nonce, request.Parts);
+        return slice with { Summary = summary };
     }
 
     private static KeyTotals[] CountDatabases(IRecordStore store, LogMarks marks)

@@ -373,7 +373,11 @@ internal sealed class Replica
         }
         var hasUnsyncedChanges = _store.IsDirty || _syncs.IsSyncing;
         var mustWait =
-            hasUnsyncedChanges && slice.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(Configuration.Shards), entry.Key));
+            hasUnsyncedChanges
+            && (
+                slice.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(Configuration.Shards), entry.Key))
+                || (slice.Summary is not null && !_store.IsSynced(request.Parts))
+            );
         var outbox = mustWait ? Current.AfterSync : Current.Immediate;
         outbox.Add(ReplicaReceiver.RangeReader, request.From, slice);
     }

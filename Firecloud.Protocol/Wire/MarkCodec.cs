@@ -13,9 +13,7 @@ internal static class MarkCodec
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0);
         writer.WriteByte((byte)request.Action);
-        writer.WriteInt32(request.Intervals.Count);
-        foreach (var interval in request.Intervals)
-            RangeCodec.Write(writer, interval);
+        RangeCodec.Write(writer, request.Intervals);
         writer.WriteVersion(request.Id);
         writer.WriteInt32(request.Serial);
         writer.WriteByte((byte)((request.WithValues ? WithValues : 0) | (request.Transaction is null ? 0 : HasTransaction)));
@@ -29,9 +27,7 @@ internal static class MarkCodec
     {
         var reader = new ByteReader(value, Votes.MaxMembers, 0);
         var action = (MarkAction)reader.ReadEnum((byte)MarkAction.Close);
-        var intervals = new KeyInterval[reader.ReadCount(2)];
-        for (var i = 0; i < intervals.Length; i++)
-            intervals[i] = RangeCodec.ReadInterval(ref reader);
+        var intervals = RangeCodec.ReadIntervals(ref reader);
         var request = new MarkRequest(action, intervals) { Id = reader.ReadVersion(), Serial = reader.ReadInt32() };
         var flags = reader.ReadFlags(WithValues | HasTransaction);
         return request with

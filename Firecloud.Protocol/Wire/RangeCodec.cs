@@ -31,6 +31,7 @@ internal static class RangeCodec
     private const byte IsErasing = 16;
     private const byte HasPromises = 32;
     private const byte HasDatabases = 64; // Also in range statistics.
+    private const byte HasSummary = 128;
 
     // The flag bits of a range response.
     private const byte HasRemaining = 1;
@@ -286,9 +287,7 @@ internal static class RangeCodec
     {
         writer.WriteFixed64(request.Nonce);
         WriteKeys(writer, request.Request);
-        writer.WriteInt32(request.Scope.Count);
-        foreach (var part in request.Scope)
-            Write(writer, part);
+        Write(writer, request.Scope);
         writer.WriteString(request.Principal);
         writer.WriteInt32(request.MaxBytes);
         WriteOptions(writer, request.Request);
@@ -298,9 +297,7 @@ internal static class RangeCodec
     {
         var nonce = reader.ReadFixed64();
         var request = ReadKeys(ref reader);
-        var scope = new KeyInterval[reader.ReadCount(2)];
-        for (var i = 0; i < scope.Length; i++)
-            scope[i] = ReadInterval(ref reader);
+        var scope = ReadIntervals(ref reader);
         var principal = reader.ReadString();
         var maxBytes = reader.ReadInt32();
         return new CellRangeRequest(nonce, ReadOptions(ref reader, request), scope, principal, maxBytes);
@@ -351,6 +348,8 @@ internal static class RangeCodec
         writer.WriteOptionalBytes(request.SkippedShards.Bits);
         if (request.LeadHash is { } hash)
             WriteHash(writer, hash);
+        if (request.Content == RangeSliceContent.Summary)
+            Write(writer, request.Parts);
     }
 
     public static RangeSliceRequest ReadSliceRequest(ref ByteReader reader)
@@ -360,7 +359,7 @@ internal static class RangeCodec
         var interval = ReadInterval(ref reader);
         var flags = reader.ReadFlags(IsReverse | FollowingSlices | InLeafOrder | WithPromises | HasLeadHash);
         var maxRecords = reader.ReadInt32();
-        var content = (RangeSliceContent)reader.ReadEnum((byte)RangeSliceContent.Records);
+        var content = (RangeSliceContent)reader.ReadEnum((byte)RangeSliceContent.Summary);
         return new RangeSliceRequest(from, nonce, interval, (flags & IsReverse) != 0, maxRecords, content)
         {
             InLeafOrder = (flags & InLeafOrder) != 0,
@@ -369,6 +368,7 @@ internal static class RangeCodec
             Reader = (SliceReader)reader.ReadEnum((byte)SliceReader.Reconfigurator),
             SkippedShards = new ShardSet(reader.ReadOptionalBytes()),
             LeadHash = (flags & HasLeadHash) != 0 ? ReadHash(ref reader) : null,
+            Parts = content == RangeSliceContent.Summary ? ReadIntervals(ref reader) : [],
         };
     }
 
@@ -386,7 +386,8 @@ internal static class RangeCodec
             | (slice.LastSkipped is null ? 0 : HasLastSkipped)
             | (slice.IsErasing ? IsErasing : 0)
             | (slice.Promises is null ? 0 : HasPromises)
-            | (databases is null ? 0 : HasDatabases);
+            | (databases is null ? 0 : HasDatabases)
+            | (slice.Summary is null ? 0 : HasSummary);
         writer.WriteByte((byte)flags);
         if (slice.Hash is { } hash)
         {
@@ -405,6 +406,13 @@ internal static class RangeCodec
             writer.WriteFixed64(promises);
         foreach (var totals in databases ?? [])
             totals.Write(writer);
+        if (slice.Summary is not { } summary)
+            return;
+        writer.WriteSigned(summary.Records);
+        writer.WriteSigned(summary.Keys);
+        writer.WriteSigned(summary.Undecided);
+        writer.WriteFixed64(summary.Digest);
+        writer.WriteSigned(summary.FirstExpiry);
     }
 
     public static RangeSlice ReadSlice(ref ByteReader reader)
@@ -413,7 +421,9 @@ internal static class RangeCodec
         var epoch = reader.ReadEpoch();
         var nonce = reader.ReadFixed64();
         var crashVector = ReplicaCodec.ReadCrashVector(ref reader);
-        var flags = reader.ReadFlags(HasMore | HasRecords | IsSame | HasLastSkipped | IsErasing | HasPromises | HasDatabases);
+        var flags = reader.ReadFlags(
+            HasMore | HasRecords | IsSame | HasLastSkipped | IsErasing | HasPromises | HasDatabases | HasSummary
+        );
         var entries =
             (flags & HasRecords) != 0
                 ? Array.ConvertAll(RecoveryCodec.ReadRecords(ref reader), r => SliceEntry.FromRecord(r.Key, r.Stored))
@@ -430,8 +440,12 @@ internal static class RangeCodec
             GapNumber = reader.ReadVarint(),
             Promises = (flags & HasPromises) != 0 ? reader.ReadFixed64() : null,
             Databases = (flags & HasDatabases) != 0 ? KeyTotals.ReadDatabases(ref reader) : null,
+            Summary = (flags & HasSummary) != 0 ? ReadSummary(ref reader) : null,
         };
     }
+
+    private static RangeSummary ReadSummary(ref ByteReader reader) =>
+        new(reader.ReadSigned(), reader.ReadSigned(), reader.ReadSigned(), reader.ReadFixed64(), reader.ReadSigned());
 
     private static void WriteHash(ByteWriter writer, UInt128 hash)
     {
@@ -504,4 +518,19 @@ internal static class RangeCodec
     }
 
     public static KeyInterval ReadInterval(ref ByteReader reader) => new(reader.ReadBytes(), reader.ReadOptionalBytes());
+
+    public static void Write(ByteWriter writer, IReadOnlyList<KeyInterval> intervals)
+    {
+        writer.WriteInt32(intervals.Count);
+        foreach (var interval in intervals)
+            Write(writer, interval);
+    }
+
+    public static KeyInterval[] ReadIntervals(ref ByteReader reader)
+    {
+        var intervals = new KeyInterval[reader.ReadCount(2)];
+        for (var i = 0; i < intervals.Length; i++)
+            intervals[i] = ReadInterval(ref reader);
+        return intervals;
+    }
 }

@@ -25,6 +25,7 @@ internal sealed class NearestQuorum(Votes votes, int self)
     private readonly float[] _latencyMs = new float[votes.Members];
     private readonly float[] _deviationMs = new float[votes.Members];
     private int _turn;
+    private int _partnerTurn;
 
     /// <summary>Adds a latency sample for a member.</summary>
     /// <param name="member">The member index.</param>
@@ -77,6 +78,28 @@ internal sealed class NearestQuorum(Votes votes, int self)
             chosen = chosen.With(best);
         }
         return chosen;
+    }
+
+    /// <summary>
+    /// Selects a member that forms a quorum with the local one. It is usually the same member, whose caches then stay warm.
+    /// </summary>
+    /// <param name="responsive">The members that are reachable and not suspected.</param>
+    /// <returns>The member, which is the local one if that is a quorum by itself, or null if there is none.</returns>
+    public int? SelectPartner(MemberSet responsive)
+    {
+        if (!responsive.Contains(self))
+            return null;
+        var turn = ++_partnerTurn & int.MaxValue;
+        var isProbe = turn % ProbeAllInterval == 0;
+        var maxLatencyMs = isProbe ? float.MaxValue : 2 * GetFastestQuorumLatencyMs(responsive) + LatencyToleranceMs;
+        var first = isProbe ? turn / ProbeAllInterval : self;
+        for (var k = 0; k < votes.Members; k++)
+        {
+            var i = (first + k) % votes.Members;
+            if (responsive.Contains(i) && (i == self || _latencyMs[i] <= maxLatencyMs) && votes.IsQuorum([self, i]))
+                return i;
+        }
+        return null;
     }
 
     // Returns the latency of the slowest member of the fastest quorum, or 0 if no quorum is responsive.

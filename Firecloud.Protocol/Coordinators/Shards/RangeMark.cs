@@ -54,7 +54,7 @@ internal sealed class RangeMark(RecordVersion id, MarkRequest opened)
     public int OwnLockCount => _writes.Values.Count(write => write.Lock is { } held && IsOwnLock(held.Id));
 
     /// <summary>Returns true if the key is within the intervals of the latest request.</summary>
-    public bool Covers(Key key) => Contains(Request.Intervals, key);
+    public bool Covers(Key key) => KeyInterval.AnyContains(Request.Intervals, key);
 
     public bool Overlaps(IReadOnlyList<KeyInterval> others) =>
         Request.Intervals.Any(own => others.Any(other => own.Intersect(other) is not null));
@@ -65,7 +65,7 @@ internal sealed class RangeMark(RecordVersion id, MarkRequest opened)
     /// <returns>True if the record was noted.</returns>
     public bool TryNote(KeyState state, Record record)
     {
-        if (!Contains(_opened.Intervals, state.Key))
+        if (!KeyInterval.AnyContains(_opened.Intervals, state.Key))
             return false;
         var value = _opened.WithValues ? record.Value : null;
         RangeEntry? entry = record.Value is null
@@ -81,15 +81,5 @@ internal sealed class RangeMark(RecordVersion id, MarkRequest opened)
     {
         _writes.Remove(write.State.Key);
         _bytes -= write.SizeInBytes;
-    }
-
-    private static bool Contains(IReadOnlyList<KeyInterval> intervals, Key key)
-    {
-        for (var i = 0; i < intervals.Count; i++)
-        {
-            if (intervals[i].Contains(key.Span))
-                return true;
-        }
-        return false;
     }
 }

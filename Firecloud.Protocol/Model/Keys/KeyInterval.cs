@@ -31,6 +31,17 @@ internal sealed record KeyInterval(byte[] Start, byte[]? End)
         return new(prefix, end);
     }
 
+    /// <summary>Returns true if any of the intervals contains a key. It allocates nothing, because writes call it.</summary>
+    public static bool AnyContains(IReadOnlyList<KeyInterval> intervals, Key key)
+    {
+        for (var i = 0; i < intervals.Count; i++)
+        {
+            if (intervals[i].Contains(key.Span))
+                return true;
+        }
+        return false;
+    }
+
     public bool Contains(ReadOnlySpan<byte> key) =>
         key.SequenceCompareTo(Start) >= 0 && (End is null || key.SequenceCompareTo(End) < 0);
 

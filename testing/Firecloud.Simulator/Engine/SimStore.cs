@@ -38,7 +38,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     /// a mutant disables that rule.
     /// </summary>
     public static MemoryRecordStore CreateInMemory(int shards, int members, Rules rules) =>
-        new(shards, members) { AllowsBallotAbovePromise = rules.Ballots is CopyWithoutPromise };
+        new(shards, members) { AllowsBallotAbovePromise = rules.Ballots is CopyWithoutPromise, Blocks = new(blockRecords: 2) };
 
     public StoreIdentity Identity
     {
@@ -66,6 +66,10 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     public KeyTotals Totals => _store.Totals;
 
     public DatabaseTotals Databases => _store.Databases;
+
+    public BlockIndex Blocks => _store.Blocks;
+
+    public Observations Observations => _store.Observations;
 
     public bool IsDirty => _syncedCount < _journal.Count;
 
@@ -128,6 +132,13 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
         }
         return true;
     }
+
+    public bool IsSynced(IReadOnlyList<KeyInterval> intervals) =>
+        !_journal
+            .Skip(_syncedCount)
+            .Any(entry =>
+                entry.CrashVector is not null || (entry.Key.Length > 0 && KeyInterval.AnyContains(intervals, entry.Key))
+            );
 
     public bool IsPromiseSynced(int shard)
     {

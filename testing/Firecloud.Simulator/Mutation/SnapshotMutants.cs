@@ -8,6 +8,39 @@ internal static class SnapshotMutants
     public static IReadOnlyList<Mutant> All { get; } =
     [
         PatchedMutants.Create(
+            "QuietReadIgnoresPartner",
+            "A quiet read returns the local records although its partner has others.",
+            SnapshotSwarms.Races,
+            new Patch("[|slice.Summary == _summary|] ? Ask", "true")
+        ),
+        PatchedMutants.Create(
+            "QuietReadIgnoresChange",
+            "A quiet read combines two replicas that had its records at different instants.",
+            SnapshotSwarms.Races,
+            new Patch("End([|slice.IsSame|] && IsProven", "true")
+        ) with
+        {
+            UnitTest = "Read_is_not_quiet_if_the_local_replica_changes_before_the_partner_responds",
+        },
+        PatchedMutants.Create(
+            "QuietReadReturnsUndecidedKey",
+            "A quiet read returns a record that is locked or has only been copied.",
+            SnapshotSwarms.Races,
+            new Patch("[|_summary.Undecided > 0|]", "false")
+        ),
+        PatchedMutants.Create(
+            "SummaryIgnoresLog",
+            "A summary omits a write that its replica has only in the commit log.",
+            SnapshotSwarms.Races,
+            new Patch("var hasLoggedWrite = [|marks.Count > 0|]", "false")
+        ),
+        PatchedMutants.Create(
+            "BlockMissesWrite",
+            "A block keeps its summary when one of its records changes.",
+            SnapshotSwarms.Races,
+            new Patch("[|block.Summary = summary;|]", "")
+        ),
+        PatchedMutants.Create(
             "MarkOmitsWritesInFlight",
             "A mark does not note the writes that are in flight when it opens.",
             SnapshotSwarms.Races,
