@@ -275,7 +275,7 @@ internal sealed class RocksDirectory : IDisposable
     }
 
     /// <summary>Reads and decodes the value of a key, or returns the default value if the key does not exist.</summary>
-    public T? Read<T>(byte[] key, int members, int shards, PayloadReader<T> read)
+    public T? Read<T>(byte[] key, int members, int shards, ByteParser<T> read)
     {
         try
         {
@@ -374,7 +374,7 @@ internal sealed class RocksDirectory : IDisposable
     /// <exception cref="StoreRefusedException">
     /// The checksum matches, but the payload has a format that this version cannot decode.
     /// </exception>
-    public T Parse<T>(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, int members, int shards, PayloadReader<T> read)
+    public T Parse<T>(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, int members, int shards, ByteParser<T> read)
     {
         VerifyChecksum(key, value);
         try

@@ -42,8 +42,6 @@ internal sealed class BackupReader : IDisposable
         }
     }
 
-    private delegate T BlockParser<out T>(ref ByteReader reader);
-
     public BackupHeader Header { get; }
 
     /// <summary>
@@ -186,7 +184,7 @@ internal sealed class BackupReader : IDisposable
         }
     }
 
-    private T Parse<T>(byte[] content, BlockParser<T> read)
+    private T Parse<T>(byte[] content, ByteParser<T> read)
     {
         try
         {

@@ -12,11 +12,8 @@ internal enum EpochScope
     SameEpoch,
 }
 
-/// <summary>Reads the body of a message.</summary>
-internal delegate T MessageReader<out T>(ref ByteReader reader);
-
 /// <summary>A row of <see cref="MessageTable"/>, which describes one message kind.</summary>
-internal abstract class MessageFormat(MessageKind kind, Type type, EpochScope scope, MessageReader<object> read)
+internal abstract class MessageFormat(MessageKind kind, Type type, EpochScope scope, ByteParser<object> read)
 {
     public MessageKind Kind => kind;
 
@@ -32,7 +29,7 @@ internal abstract class MessageFormat(MessageKind kind, Type type, EpochScope sc
 }
 
 /// <summary>The row for messages of type <typeparamref name="T"/>.</summary>
-internal sealed class MessageFormat<T>(MessageKind kind, EpochScope scope, Action<ByteWriter, T> write, MessageReader<T> read)
+internal sealed class MessageFormat<T>(MessageKind kind, EpochScope scope, Action<ByteWriter, T> write, ByteParser<T> read)
     : MessageFormat(kind, typeof(T), scope, read)
     where T : class
 {

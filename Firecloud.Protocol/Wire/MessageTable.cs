@@ -124,7 +124,7 @@ internal static class MessageTable
     /// <summary>Returns true if messages of a kind are valid only in the sender's epoch, and false for an unknown kind.</summary>
     public static bool IsEpochScoped(Kind kind) => Find(kind) is { Scope: SameEpoch };
 
-    private static MessageFormat<T> Row<T>(Kind kind, EpochScope scope, Action<ByteWriter, T> write, MessageReader<T> read)
+    private static MessageFormat<T> Row<T>(Kind kind, EpochScope scope, Action<ByteWriter, T> write, ByteParser<T> read)
         where T : class => new(kind, scope, write, read);
 
     private static MessageFormat?[] IndexByKind()

@@ -23,7 +23,7 @@ internal readonly record struct RecordRow(StoredRecord Stored, SeparateValue? Va
     }
 
     /// <summary>Returns the function that decodes the given parts of a row.</summary>
-    public static PayloadReader<RecordRow> GetReader(RecordParts parts) =>
+    public static ByteParser<RecordRow> GetReader(RecordParts parts) =>
         parts switch
         {
             RecordParts.Header => static (ref reader) => Read(ref reader, RecordParts.Header),

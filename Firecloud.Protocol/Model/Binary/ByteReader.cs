@@ -5,6 +5,9 @@ using Firecloud.Common.Primitives;
 
 namespace Firecloud.Protocol.Model;
 
+/// <summary>Decodes a value, such as the body of a message or the payload of a stored row.</summary>
+internal delegate T ByteParser<out T>(ref ByteReader reader);
+
 /// <summary>
 /// Thrown when binary data does not have the expected format. A malformed frame is dropped and counted, and a malformed store or
 /// backup is rejected.
