@@ -359,7 +359,7 @@ internal static class RangeCodec
         var interval = ReadInterval(ref reader);
         var flags = reader.ReadFlags(IsReverse | FollowingSlices | InLeafOrder | WithPromises | HasLeadHash);
         var maxRecords = reader.ReadInt32();
-        var content = (RangeSliceContent)reader.ReadEnum((byte)RangeSliceContent.Summary);
+        var content = (RangeSliceContent)reader.ReadEnum((byte)RangeSliceContent.Unchanged);
         return new RangeSliceRequest(from, nonce, interval, (flags & IsReverse) != 0, maxRecords, content)
         {
             InLeafOrder = (flags & InLeafOrder) != 0,

@@ -141,6 +141,17 @@ internal sealed class RandomMessages(Random random)
                 : RangeResponse.Refused(Refusal() with { VotesReachable = Member(), VotesNeeded = Member() }),
             _ when PublishMessageSamples.Covers(kind) => PublishMessageSamples.Next(kind, random),
             MessageKind.ActivityReport => new ActivityReport(RandomArray(() => (ulong)random.NextInt64())),
+            MessageKind.RangeSliceRequest when random.Next(4) == 0 => new RangeSliceRequest(
+                Member(),
+                NextUInt64(),
+                Interval(),
+                false,
+                1,
+                RangeSliceContent.Summary
+            )
+            {
+                Parts = RandomArray(Interval),
+            },
             MessageKind.RangeSliceRequest => new RangeSliceRequest(
                 Member(),
                 NextUInt64(),
@@ -180,6 +191,7 @@ internal sealed class RandomMessages(Random random)
             )
             {
                 Databases = NextBool() ? [.. DatabaseKeys.Numbers.Select(n => new KeyTotals(n, 1, 2, NextUInt64()))] : null,
+                Summary = NextBool() ? new RangeSummary(random.Next(), random.Next(), 1, NextUInt64(), random.NextInt64()) : null,
             },
             MessageKind.ChangesRequest => new ChangesRequest(
                 Member(),

@@ -497,6 +497,33 @@ public sealed class CommitLogTests
         Assert.NotEqual(0, page.Totals.Locked);
     }
 
+    [Fact]
+    public void Write_that_is_only_in_the_log_spoils_a_summary_and_an_observation()
+    {
+        var request = new RangeSliceRequest(0, 1, KeyInterval.All, IsReverse: false, 100, RangeSliceContent.Summary)
+        {
+            Parts = [KeyInterval.ForPrefix(Make.Bytes("new"))],
+        };
+        Assert.Equal(default(RangeSummary), Read(request with { IsObserved = true }).Summary);
+
+        _owner.Send(Slot, _owner.PrepareCommit("new", [new Key("new key")]));
+        _owner.DeliverLog(0, 1);
+
+        Assert.Equal(RangeSummary.Unknown, Read(request).Summary);
+        Assert.False(Read(request with { Content = RangeSliceContent.Unchanged }).IsSame);
+
+        RangeSlice Read(RangeSliceRequest each) =>
+            RangeSliceServer.ReadSlice(
+                _replicas.Stores[1],
+                _replicas.Configuration,
+                1,
+                each,
+                1 << 20,
+                Rules.Protocol,
+                _replicas.Acceptors[1].Marks
+            );
+    }
+
     [Theory, InlineData("new"), InlineData(null)]
     public void Range_read_takes_nothing_from_the_placeholder_of_a_key_that_a_quorum_has_stored(string? value)
     {

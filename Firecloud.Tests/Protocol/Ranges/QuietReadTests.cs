@@ -122,7 +122,7 @@ public sealed class QuietReadTests
             _range.Store($"k{i:0000}", i % 10 == 0 ? null : "v");
         _range.Start(Count, scope: new RangeScope([Make.Bytes("k1"), Make.Bytes("k3"), Make.Bytes("k4"), Make.Bytes("k85")]));
         Assert.Equal(2790, _range.Finish().Count);
-        _range.Store("k0000", "back", sequence: 2);
+        _range.Store("k3500", "back", sequence: 2);
         _range.Start(Count);
         Assert.Equal(8101, _range.Finish().Count);
         Assert.Equal(0, _range.RecordsRead);

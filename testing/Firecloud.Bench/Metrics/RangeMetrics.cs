@@ -12,10 +12,10 @@ internal static class RangeMetrics
     public const string WatchStart = "median start of a watch, ms";
     public const string SlowestWatchStart = "slowest start of a watch, ms";
     public const string OrderedRead = "keys read in order per second";
-    public const string CountCpu = "CPU time of the servers to count 100,000 keys, ms";
+    public const string CountCpu = "CPU time of the servers to count 100,000 keys again, ms";
 
     private const int WatchesPerRun = 20;
-    private const int CountedKeysPerRun = 1_000_000;
+    private const int CountedKeysPerRun = 5_000_000;
 
     /// <summary>
     /// Creates a range-read metric that first grows the store from <paramref name="loadedKeys"/> to <paramref name="keys"/> keys.

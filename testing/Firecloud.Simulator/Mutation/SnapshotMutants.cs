@@ -33,13 +33,19 @@ internal static class SnapshotMutants
             "A summary omits a write that its replica has only in the commit log.",
             SnapshotSwarms.Races,
             new Patch("var hasLoggedWrite = [|marks.Count > 0|]", "false")
-        ),
+        ) with
+        {
+            UnitTest = "Write_that_is_only_in_the_log_spoils_a_summary_and_an_observation",
+        },
         PatchedMutants.Create(
             "BlockMissesWrite",
             "A block keeps its summary when one of its records changes.",
             SnapshotSwarms.Races,
             new Patch("[|block.Summary = summary;|]", "")
-        ),
+        ) with
+        {
+            UnitTest = "Count_transfers_no_key_and_covers_only_the_scope",
+        },
         PatchedMutants.Create(
             "MarkOmitsWritesInFlight",
             "A mark does not note the writes that are in flight when it opens.",
