@@ -62,6 +62,7 @@ internal static class FirecloudScans
                 {
                     Interval = startsAgain ? request.Interval : unread,
                     Extent = startsAgain ? RangeExtent.Large : request.Extent,
+                    AcceptsParts = true,
                     TimeoutMs = (int)remainingMs,
                 };
             }
@@ -114,6 +115,7 @@ internal static class FirecloudScans
             var request = CreateRequest(store, range, wanted ?? int.MaxValue, options.WithValues).WithExtent(options.Extent) with
             {
                 IsCount = options.IsCount,
+                AcceptsParts = options.AcceptsParts,
             };
             if (options.IsBulk)
                 request = request with { IsBulk = true, TimeoutMs = int.CreateSaturating(BulkTimeoutFactor * request.TimeoutMs) };

@@ -14,6 +14,9 @@ internal sealed record ScanOptions(RangeExtent Extent)
     /// <inheritdoc cref="RangeRequest.IsCount"/>
     public bool IsCount { get; init; }
 
+    /// <inheritdoc cref="RangeRequest.AcceptsParts"/>
+    public bool AcceptsParts { get; init; }
+
     /// <summary>Gets a value indicating whether a refusal is returned as the last response instead of being thrown.</summary>
     public bool ReturnsRefusal { get; init; }
 

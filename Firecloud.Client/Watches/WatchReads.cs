@@ -105,9 +105,12 @@ internal static class WatchReads
         var timeoutMs = (int)Math.Max(AttemptTimeout.TotalMilliseconds, store.Timeout.TotalMilliseconds);
         for (var remaining = interval; remaining is not null; )
         {
-            var request = new RangeRequest(remaining, int.MaxValue, timeoutMs) { WithValues = true }.WithExtent(
-                RangeExtent.Large
-            );
+            // A watch must start even on a slow link, and its events correct a listing from several instants.
+            var request = new RangeRequest(remaining, int.MaxValue, timeoutMs)
+            {
+                WithValues = true,
+                AcceptsParts = true,
+            }.WithExtent(RangeExtent.Large);
             var page = await monitor.WaitAsync(ReadPageAsync(request), () => lastError).ConfigureAwait(false);
             foreach (var entry in page.Entries)
                 yield return (entry.Key, entry.ToResult());

@@ -67,6 +67,12 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     /// <summary>Gets a value indicating whether the response needs only the number of all keys in the interval.</summary>
     public bool IsOnlyCount => IsCount && Limit == int.MaxValue; // With a limit, it must also say where the count has ended.
 
+    /// <summary>
+    /// Gets a value indicating whether a large snapshot may end early instead of timing out, because the caller reports or
+    /// corrects that. A request with a limit always may, because its cursor continues it.
+    /// </summary>
+    public bool AcceptsParts { get; init; }
+
     /// <summary>Gets a value indicating whether the node may return the number of keys instead of the keys.</summary>
     public bool IsCount { get; init; }
 
@@ -127,7 +133,7 @@ internal enum RangeExtent : byte
     /// </summary>
     MarkedKeys = 2,
 
-    /// <summary>A snapshot of as many keys as the node's limits of memory and time allow.</summary>
+    /// <summary>A snapshot of as many keys as the node's memory allows. See <see cref="RangeRequest.AcceptsParts"/>.</summary>
     Large = 3,
 
     /// <summary>A snapshot of all keys up to the limit of the request, or a refusal.</summary>

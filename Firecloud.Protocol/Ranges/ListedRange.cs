@@ -15,7 +15,6 @@ internal sealed class ListedRange(RangeRequest request, RangeScope scope, long s
 
     private readonly List<RangeEntry> _entries = [];
     private readonly List<ulong[]> _hashes = [];
-    private long _listedCount;
     private long _missingCount;
 
     public RangeRequest Request => request;
@@ -30,7 +29,9 @@ internal sealed class ListedRange(RangeRequest request, RangeScope scope, long s
     public int WantedCount =>
         Unlisted is null ? 0
         : KeepsOnlyHashes ? int.MaxValue
-        : (int)Math.Clamp(request.Limit + _missingCount - _listedCount, 0, int.MaxValue);
+        : (int)Math.Clamp(request.Limit + _missingCount - ListedCount, 0, int.MaxValue);
+
+    public long ListedCount { get; private set; }
 
     public long SizeInBytes { get; private set; }
 
@@ -41,7 +42,7 @@ internal sealed class ListedRange(RangeRequest request, RangeScope scope, long s
     public void Add(RangeResponse page)
     {
         Unlisted = page.Remaining;
-        _listedCount += page.Entries.Count;
+        ListedCount += page.Entries.Count;
         if (KeepsOnlyHashes)
         {
             _hashes.Add([.. page.Entries.Select(entry => Hash(entry.Key))]);
@@ -65,7 +66,7 @@ internal sealed class ListedRange(RangeRequest request, RangeScope scope, long s
         {
             var changed = own.Select(change => Hash(change.Key)).ToHashSet();
             var replaced = changed.Count == 0 ? 0 : _hashes.Sum(page => (long)page.Count(changed.Contains));
-            var count = _listedCount - replaced + own.Count(change => change.Value is not null);
+            var count = ListedCount - replaced + own.Count(change => change.Value is not null);
             return new RangeResponse([], Unlisted) { IsSnapshot = true, Omitted = count };
         }
         if (own.Count == 0)
@@ -83,7 +84,7 @@ internal sealed class ListedRange(RangeRequest request, RangeScope scope, long s
             entries.Add(request.WithValues ? entry : entry with { Value = null });
             maxBytes -= RangeRead.GetSize(entries[^1]);
         }
-        _missingCount = Math.Max(_missingCount, 2 * (_listedCount - entries.Count));
+        _missingCount = Math.Max(_missingCount, 2 * (ListedCount - entries.Count));
         return new RangeResponse(entries, Unlisted) { IsSnapshot = true };
     }
 

@@ -32,6 +32,7 @@ internal sealed class SnapshotAttempt(RangeRead read, ClusterMap map, ISnapshotH
 {
     private const int DrainIntervalMs = 500;
     private const int QuietTimeDivisor = 6;
+    private const int MinSplitKeys = 1_000_000;
 
     private readonly ListedRange[] _ranges = [.. read.Request.GetAll().Select(each => new ListedRange(each, read.Scope, seed))];
     private readonly Dictionary<Key, RangeEntry?> _changes = [];
@@ -65,7 +66,12 @@ internal sealed class SnapshotAttempt(RangeRead read, ClusterMap map, ISnapshotH
         : 1;
 
     // The other half of the time is left for the check.
-    private bool IsOutOfTime => RemainingMs < Request.TimeoutMs / 2;
+    private bool IsOutOfTime => RemainingMs < Request.TimeoutMs / 2 && !MustNotSplit;
+
+    // Most callers join the parts of a large read without a word, so a slow or busy cluster must not cause them.
+    private bool MustNotSplit =>
+        Request is { Extent: RangeExtent.Large, Limit: int.MaxValue, AcceptsParts: false }
+        && _ranges[0].ListedCount < MinSplitKeys;
 
     private bool IsFull => ListedBytes >= host.MaxBytes || _pages >= Request.MaxPages;
 

@@ -113,7 +113,7 @@ internal sealed class SnapshotReader(RangeReader pages, Func<ClusterMap> getMap,
             OperationResult.Refused(
                 RefusalCode.TimedOut,
                 $"No snapshot of the range could be taken within {origin.Request.TimeoutMs} ms. Its keys may be locked, the owner may "
-                    + "be changing, or this client may have many reads in progress. It is safe to retry."
+                    + "be changing, or the node may have too many keys to list in that time. It is safe to retry."
             )
         );
 

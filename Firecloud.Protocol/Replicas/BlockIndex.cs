@@ -18,7 +18,7 @@ internal sealed class BlockIndex(int blockRecords = 128, int maxBytes = 2 << 20)
     private const int MinIdleWrites = 1 << 16;
     private const int BlockOverheadBytes = 144;
 
-    // Storage format 13 loads a large value together with its header. Each such amount counts as another record.
+    // Each such amount of a long key, or of a large value that is loaded with its header, counts as another record.
     private const int LoadedBytesPerRecord = 4096;
 
     private readonly List<Block> _blocks = []; // The blocks are disjoint, and sorted by their keys.
@@ -147,7 +147,7 @@ internal sealed class BlockIndex(int blockRecords = 128, int maxBytes = 2 << 20)
                 cost = 0;
             }
             current = current.Add(Summarize(key, stored));
-            cost += 1 + (stored.Record.Value?.Length ?? 0) / LoadedBytesPerRecord;
+            cost += 1 + (key.Length + (stored.Record.Value?.Length ?? 0)) / LoadedBytesPerRecord;
         }
         if (precedesBlock)
         {

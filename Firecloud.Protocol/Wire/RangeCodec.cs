@@ -44,6 +44,7 @@ internal static class RangeCodec
     // The flag bits of the options that may follow a range request.
     private const byte IsCount = 1;
     private const byte HasTransaction = 2;
+    private const byte AcceptsParts = 4;
 
     // The flag bits of range statistics.
     private const byte IsCurrent = 1;
@@ -91,7 +92,11 @@ internal static class RangeCodec
         if (request.Extent == RangeExtent.Page || writer.MaxVersion < RangeRequest.SnapshotVersion)
             return;
         writer.WriteByte((byte)request.Extent);
-        writer.WriteByte((byte)((request.IsCount ? IsCount : 0) | (request.Transaction is null ? 0 : HasTransaction)));
+        var flags =
+            (request.IsCount ? IsCount : 0)
+            | (request.Transaction is null ? 0 : HasTransaction)
+            | (request.AcceptsParts ? AcceptsParts : 0);
+        writer.WriteByte((byte)flags);
         if (request.Transaction is { } transaction)
             Write(writer, transaction);
         writer.WriteInt32(request.Others.Count);
@@ -107,12 +112,19 @@ internal static class RangeCodec
         if (reader.AtEnd)
             return request;
         var extent = (RangeExtent)reader.ReadEnum((byte)RangeExtent.Whole);
-        var flags = reader.ReadFlags(IsCount | HasTransaction);
+        var flags = reader.ReadFlags(IsCount | HasTransaction | AcceptsParts);
         var transaction = (flags & HasTransaction) != 0 ? ReadTransaction(ref reader) : null;
         var others = new RangeRequest[ReadOtherCount(ref reader, isNested: false)];
         for (var i = 0; i < others.Length; i++)
             others[i] = ReadKeys(ref reader) with { IsCount = reader.ReadFlags(IsCount) != 0 };
-        return request with { Extent = extent, IsCount = (flags & IsCount) != 0, Transaction = transaction, Others = others };
+        return request with
+        {
+            Extent = extent,
+            IsCount = (flags & IsCount) != 0,
+            AcceptsParts = (flags & AcceptsParts) != 0,
+            Transaction = transaction,
+            Others = others,
+        };
     }
 
     private static void WriteKeys(ByteWriter writer, RangeRequest request)

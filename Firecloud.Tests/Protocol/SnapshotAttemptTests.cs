@@ -10,6 +10,11 @@ namespace Firecloud.Tests.Protocol;
 
 public sealed class SnapshotAttemptTests
 {
+    private static readonly OperationResult Done = OperationResult.Applied with
+    {
+        Value = MarkCodec.Encode(new MarkResponse(MarkStatus.Done)),
+    };
+
     [Fact]
     public void Snapshot_is_retried_if_the_replicas_have_promised_different_ballots()
     {
@@ -21,15 +26,53 @@ public sealed class SnapshotAttemptTests
         Assert.True(attempt.NeedsPromises);
     }
 
-    private static SnapshotAttempt Run(bool hasUnequalPromises)
+    [Theory]
+    [InlineData(false, 1, 9)]
+    [InlineData(true, 1, 6)]
+    [InlineData(false, 140_000, 8)]
+    public void Slow_count_is_split_only_if_its_caller_accepts_that_or_it_has_a_million_keys(
+        bool acceptsParts,
+        int keysPerPage,
+        int countedPages
+    )
     {
-        var request = new RangeRequest(KeyInterval.All, Limit: 1, TimeoutMs: 1000);
-        var read = new RangeRead(request, RangeScope.Unrestricted, default, Flow.Local, arrivedMs: 0, shards: 1);
-        var attempt = new SnapshotAttempt(read, Make.Configuration(1, [1]).Placement.Map, new Host(), seed: 0);
-        var done = OperationResult.Applied with { Value = MarkCodec.Encode(new MarkResponse(MarkStatus.Done)) };
+        const int Pages = 9;
+        var host = new Host();
+        var request = new RangeRequest(KeyInterval.All, int.MaxValue, TimeoutMs: 1000)
+        {
+            Extent = RangeExtent.Large,
+            IsCount = true,
+            AcceptsParts = acceptsParts,
+        };
+        var attempt = Start(request, host);
+        var entries = Enumerable.Repeat(default(RangeEntry), keysPerPage).ToArray();
+        byte page = 0;
         foreach (var phase in attempt.Run())
         {
-            phase.Results = [.. phase.Requests.Select(_ => done)];
+            phase.Results = [.. phase.Requests.Select(_ => Done)];
+            phase.RangeResult = new RangeResponse([], null);
+            if (phase.Range is not { Extent: RangeExtent.MarkedKeys })
+                continue;
+            host.NowMs += 100;
+            phase.RangeResult = new RangeResponse(entries, ++page == Pages ? null : new KeyInterval([page], null));
+        }
+
+        Assert.Equal(countedPages * keysPerPage, attempt.Result!.Count);
+        Assert.Equal(countedPages == Pages, attempt.Result.Remaining is null);
+    }
+
+    private static SnapshotAttempt Start(RangeRequest request, Host host)
+    {
+        var read = new RangeRead(request, RangeScope.Unrestricted, default, Flow.Local, arrivedMs: 0, shards: 1);
+        return new SnapshotAttempt(read, Make.Configuration(1, [1]).Placement.Map, host, seed: 0);
+    }
+
+    private static SnapshotAttempt Run(bool hasUnequalPromises)
+    {
+        var attempt = Start(new RangeRequest(KeyInterval.All, Limit: 1, TimeoutMs: 1000), new Host());
+        foreach (var phase in attempt.Run())
+        {
+            phase.Results = [.. phase.Requests.Select(_ => Done)];
             phase.RangeResult = new RangeResponse([], null) { HasUnequalPromises = hasUnequalPromises };
         }
         return attempt;
@@ -37,7 +80,7 @@ public sealed class SnapshotAttemptTests
 
     private sealed class Host : ISnapshotHost
     {
-        public long NowMs => 0;
+        public long NowMs { get; set; }
 
         public long MaxBytes => long.MaxValue;
 

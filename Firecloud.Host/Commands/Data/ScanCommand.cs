@@ -76,7 +76,12 @@ internal static class ScanCommand
         var count = 0L;
         var remaining = range.Remaining;
         var limit = parseResult.GetValue(Limit);
-        var options = new ScanOptions(RangeExtent.Large) { WithValues = withValues, IsCount = isCount };
+        var options = new ScanOptions(RangeExtent.Large)
+        {
+            WithValues = withValues,
+            IsCount = isCount,
+            AcceptsParts = true,
+        };
         var isSnapshot = true;
         var pages = FirecloudScans.ReadPagesAsync(client.Operations, range, limit, options);
         await foreach (var page in pages.Select(each => each.ToNames(range.Database)).WithCancellation(stop))
