@@ -68,7 +68,7 @@ internal sealed class SnapshotAttempt(RangeRead read, ClusterMap map, ISnapshotH
     // The other half of the time is left for the check.
     private bool IsOutOfTime => RemainingMs < Request.TimeoutMs / 2 && !MustNotSplit;
 
-    // Most callers join the parts of a large read without a word, so a slow or busy cluster must not cause them.
+    // Joined parts of a large read look like one snapshot, so a slow or busy cluster must not split it.
     private bool MustNotSplit =>
         Request is { Extent: RangeExtent.Large, Limit: int.MaxValue, AcceptsParts: false }
         && _ranges[0].ListedCount < MinSplitKeys;

@@ -12,8 +12,8 @@ namespace Firecloud.Protocol.Replicas;
 /// <param name="maxBytes">The memory for all blocks. The default holds more than a million keys of 100 bytes.</param>
 internal sealed class BlockIndex(int blockRecords = 128, int maxBytes = 2 << 20)
 {
-    // The replica cannot vote while it reads records, so one request adds only about a millisecond's worth.
-    private const int MaxNewBlocks = 16;
+    // The replica cannot vote while it reads records, so one request adds only a little more than the longest page has.
+    private const int MaxNewBlocks = 36;
     private const int MaxGrowthFactor = 4;
     private const int MinIdleWrites = 1 << 16;
     private const int BlockOverheadBytes = 144;

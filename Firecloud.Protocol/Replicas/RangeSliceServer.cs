@@ -33,8 +33,9 @@ internal static class RangeSliceServer
     // The maximum slice size. The transport drops any message that is more than 2 MiB larger than the maximum record size.
     private const int MaxSliceBytes = 1 << 20;
 
-    // An observed slice does not cross the network, and is a whole page for its client.
-    private const int ObservedSliceBytes = 160 << 10;
+    // An observed slice is a whole page for its client, so it holds as much as the rounds of another page do together.
+    private const int MaxObservedEntries = 4096;
+    private const int ObservedSliceBytes = 192 << 10;
 
     /// <summary>Returns the slice size for bulk reads, given the slice size for ordinary reads, in bytes.</summary>
     public static int GetBulkSliceBytes(int maxBytes) => Math.Min(BulkSliceFactor * maxBytes, MaxSliceBytes);
@@ -68,7 +69,8 @@ internal static class RangeSliceServer
         if (request.Content is RangeSliceContent.Summary or RangeSliceContent.Unchanged)
             return DescribeParts(store, configuration, self, request, marks);
         var entries = new List<SliceEntry>();
-        var maxRecords = Math.Clamp(request.MaxRecords, 1, request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
+        var maxEntries = request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries;
+        var maxRecords = Math.Clamp(request.MaxRecords, 1, request.IsObserved ? MaxObservedEntries : maxEntries);
         var keyBytes = 0;
         var valueBytes = 0;
         var loadedBytes = 0;
@@ -88,7 +90,7 @@ internal static class RangeSliceServer
         {
             var sliceBytes = keyBytes + (request.Content == RangeSliceContent.Keys ? 0 : valueBytes);
             hasMore = entries.Count == maxRecords || sliceBytes >= maxBytes || loadedBytes >= MaxOmittedValueBytes;
-            hasMore |= skipped == (request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
+            hasMore |= skipped == maxEntries;
             if (hasMore)
                 break;
             loadedBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);

@@ -1,5 +1,4 @@
 using Firecloud.Protocol.Messages;
-using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -104,10 +103,11 @@ public sealed class QuietReadTests
     [InlineData(true)]
     public void Pages_of_a_long_range_continue_each_other_but_a_whole_snapshot_needs_a_mark(bool isReverse)
     {
-        string[] keys = [.. Enumerable.Range(0, 2500).Select(i => $"k{i:0000}")];
+        string[] keys = [.. Enumerable.Range(0, 9000).Select(i => $"k{i:0000}")];
         Array.ForEach(keys, key => _range.Store(key, "v"));
         var pages = _range.ReadAll(Listing with { IsReverse = isReverse });
         Assert.All(pages, page => Assert.True(page.IsSnapshot));
+        Assert.Equal([RangeRead.MaxRecords, RangeRead.MaxRecords, 808], pages.Select(page => page.Entries.Count));
         var listed = pages.SelectMany(page => page.Entries).Select(entry => entry.Key.ToString());
         Assert.Equal(isReverse ? keys.Reverse() : keys, listed);
 

@@ -48,11 +48,11 @@ public sealed class BlockIndexTests
     public void Range_is_indexed_in_steps_and_again_only_after_many_writes_without_a_read()
     {
         using var store = CreateStore(new BlockIndex(blockRecords: 4), keys: 1000);
-        Assert.Equal(16, Summarize(store, KeyInterval.All).Calls);
+        Assert.Equal(7, Summarize(store, KeyInterval.All).Calls);
         Overwrite(times: 1000);
         Assert.Equal(1, Summarize(store, KeyInterval.All).Calls);
         Overwrite(times: 70_000);
-        Assert.Equal(16, Summarize(store, KeyInterval.All).Calls);
+        Assert.Equal(7, Summarize(store, KeyInterval.All).Calls);
 
         void Overwrite(int times)
         {
