@@ -133,7 +133,7 @@ internal sealed class RocksChanges
     public bool IsSynced(int shard, Key key) =>
         CrashVector is null && !PurgeWatermarks.ContainsKey(shard) && !Records.ContainsKey(key);
 
-    /// <summary>Returns true if these unsynced changes affect neither the intervals nor any member's incarnation number.</summary>
+    /// <summary>Returns true if these unsynced changes affect neither the intervals nor the crash vector.</summary>
     public bool IsSynced(IReadOnlyList<KeyInterval> intervals) =>
         CrashVector is null && !Records.Keys.Any(key => KeyInterval.AnyContains(intervals, key));
 

@@ -359,7 +359,7 @@ internal enum RangeSliceContent : byte
     /// <summary>The slice contains only <see cref="RangeSlice.Summary"/>.</summary>
     Summary = 5,
 
-    /// <summary>The slice only says whether an observed one <see cref="RangeSlice.IsSame"/>. It applies within the node.</summary>
+    /// <summary>The slice ends an observation, and contains only <see cref="RangeSlice.IsSame"/>.</summary>
     Unchanged = 6,
 }
 
@@ -388,7 +388,7 @@ internal sealed record RangeSlice(
     /// <summary>Gets a hash of the ballots that the responder has promised, or null if it was not requested.</summary>
     public ulong? Promises { get; init; }
 
-    /// <summary>Gets the summary, or null if it was not requested or the responder needs another request to complete it.</summary>
+    /// <summary>Gets the summary, or null if it was not requested or needs another request to complete.</summary>
     public RangeSummary? Summary { get; init; }
 
     /// <inheritdoc cref="ReplicaResponse.GapNumber"/>
