@@ -28,14 +28,12 @@ internal sealed class ListedRange(RangeRequest request, RangeScope scope, long s
     /// <summary>Gets the number of further keys to list, which is 0 if the request is satisfied.</summary>
     public int WantedCount =>
         Unlisted is null ? 0
-        : KeepsOnlyHashes ? int.MaxValue
+        : request.IsOnlyCount ? int.MaxValue
         : (int)Math.Clamp(request.Limit + _missingCount - ListedCount, 0, int.MaxValue);
 
     public long ListedCount { get; private set; }
 
     public long SizeInBytes { get; private set; }
-
-    private bool KeepsOnlyHashes => request.IsOnlyCount;
 
     public static long GetSize(Key key, byte[]? value) => EntryOverheadBytes + key.Length + (value?.Length ?? 0);
 
@@ -43,7 +41,7 @@ internal sealed class ListedRange(RangeRequest request, RangeScope scope, long s
     {
         Unlisted = page.Remaining;
         ListedCount += page.Entries.Count;
-        if (KeepsOnlyHashes)
+        if (request.IsOnlyCount)
         {
             _hashes.Add([.. page.Entries.Select(entry => Hash(entry.Key))]);
             SizeInBytes += sizeof(ulong) * page.Entries.Count;
@@ -62,7 +60,7 @@ internal sealed class ListedRange(RangeRequest request, RangeScope scope, long s
     {
         var listed = Listed;
         var own = changes.Where(change => listed?.Contains(change.Key.Span) == true && scope.Contains(change.Key)).ToList();
-        if (KeepsOnlyHashes)
+        if (request.IsOnlyCount)
         {
             var changed = own.Select(change => Hash(change.Key)).ToHashSet();
             var replaced = changed.Count == 0 ? 0 : _hashes.Sum(page => (long)page.Count(changed.Contains));

@@ -61,7 +61,7 @@ internal sealed class RangeScope
     }
 
     /// <summary>Returns true if the client may read a key.</summary>
-    public bool Contains(Key key) => Array.Exists(_intervals, interval => interval.Contains(key.Span));
+    public bool Contains(Key key) => KeyInterval.AnyContains(_intervals, key);
 
     /// <summary>Returns true if the client may read every key of an interval.</summary>
     public bool Contains(KeyInterval interval) => GetFirstPart(interval, isReverse: false) == interval;

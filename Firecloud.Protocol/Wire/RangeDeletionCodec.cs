@@ -12,9 +12,7 @@ internal static class RangeDeletionCodec
     public static Operation CreateOperation(IReadOnlyList<KeyInterval> intervals)
     {
         var writer = new ByteWriter(0, 0);
-        writer.WriteInt32(intervals.Count);
-        foreach (var interval in intervals)
-            RangeCodec.Write(writer, interval);
+        RangeCodec.Write(writer, intervals);
         return new Operation { Kind = OperationKind.DeleteRange, Value = writer.ToArray() };
     }
 
@@ -26,10 +24,7 @@ internal static class RangeDeletionCodec
         try
         {
             var reader = new ByteReader(value, 0, 0);
-            var intervals = new KeyInterval[reader.ReadCount(2)];
-            for (var i = 0; i < intervals.Length; i++)
-                intervals[i] = RangeCodec.ReadInterval(ref reader);
-            return intervals;
+            return RangeCodec.ReadIntervals(ref reader);
         }
         catch (MalformedBytesException)
         {

@@ -60,7 +60,7 @@ internal sealed class NearestQuorum(Votes votes, int self)
         var turn = ++_turn & int.MaxValue;
         if (turn % ProbeAllInterval == 0)
             return votes.AllMembers;
-        var maxLatencyMs = 2 * GetFastestQuorumLatencyMs(responsive) + LatencyToleranceMs;
+        var maxLatencyMs = GetEligibleLatencyMs(responsive);
         var chosen = responsive & MemberSet.Of(self);
         while (!votes.IsQuorum(chosen))
         {
@@ -91,7 +91,7 @@ internal sealed class NearestQuorum(Votes votes, int self)
             return null;
         var turn = ++_partnerTurn & int.MaxValue;
         var isProbe = turn % ProbeAllInterval == 0;
-        var maxLatencyMs = isProbe ? float.MaxValue : 2 * GetFastestQuorumLatencyMs(responsive) + LatencyToleranceMs;
+        var maxLatencyMs = isProbe ? float.MaxValue : GetEligibleLatencyMs(responsive);
         var first = isProbe ? turn / ProbeAllInterval : self;
         for (var k = 0; k < votes.Members; k++)
         {
@@ -101,6 +101,8 @@ internal sealed class NearestQuorum(Votes votes, int self)
         }
         return null;
     }
+
+    private float GetEligibleLatencyMs(MemberSet responsive) => 2 * GetFastestQuorumLatencyMs(responsive) + LatencyToleranceMs;
 
     // Returns the latency of the slowest member of the fastest quorum, or 0 if no quorum is responsive.
     private float GetFastestQuorumLatencyMs(MemberSet responsive)
