@@ -1,5 +1,7 @@
 - name: Overview
   href: index.md
+- name: Request paths
+  href: request-paths.md
 - name: Protocol
   href: protocol.md
 - name: Cells
@@ -20,6 +22,8 @@
   href: backups.md
 - name: Lua sandbox
   href: lua.md
+- name: Protection of the listeners
+  href: listeners.md
 - name: Akka.Persistence plugins
   href: akka-persistence.md
 - name: Akka.NET discovery

@@ -12,8 +12,12 @@
   href: backups.md
 - name: Export and import
   href: export.md
-- name: Migrating from Redis or etcd
+- name: Migrating from Redis
   href: migration.md
+- name: Returning to Redis
+  href: return-to-redis.md
+- name: Migrating from etcd
+  href: migration-etcd.md
 - name: Restart and upgrade
   href: upgrade.md
 - name: Changing the members

@@ -38,5 +38,7 @@
   href: releases.md
 - name: kv739
   href: kv739.md
+- name: How an import works
+  href: import.md
 - name: Backup format
   href: backup-format.md
