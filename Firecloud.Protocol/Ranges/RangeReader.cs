@@ -59,6 +59,7 @@ internal sealed class RangeReader(
     private readonly FairQueue<RangeRead> _ready = new(); // The reads that wait for their next round.
     private readonly FairQueue<RangeRead> _readyBulk = new();
     private Configuration _configuration = configuration;
+    private ReadAhead _ahead = new();
     private bool _hasAllKeys = ShardCoverage.IsComplete(configuration, rules ?? Rules.Protocol);
     private NearestQuorum _nearest = new(configuration.Votes, self);
     private MemberSet _usable;
@@ -143,7 +144,10 @@ internal sealed class RangeReader(
     public void OnSlice(RangeSlice slice, long nowMs, long wallMs)
     {
         if (_awaitingSlices.Find(r => r.Round!.Request.Nonce == slice.Nonce) is not { Round: { } round } read)
+        {
+            _ahead.OnSlice(slice);
             return;
+        }
         if (slice.GapNumber != round.GapNumbers[slice.From])
         {
             // The slice may lack a committed write without marking it. Members that respond from now on have that write.
@@ -201,6 +205,7 @@ internal sealed class RangeReader(
             return;
         SetView([], [], nowMs);
         _configuration = next;
+        _ahead = new ReadAhead();
         _nearest = new NearestQuorum(next.Votes, self);
         _hasAllKeys = ShardCoverage.IsComplete(next, _rules);
         List<RangeRead> interrupted = [.. _awaitingSlices];
@@ -426,8 +431,31 @@ internal sealed class RangeReader(
             Respond(read, QuietRound.NotQuiet);
             return;
         }
-        read.Quiet = new QuietRound(read.Request, read.Scope, AddRound(read, request), partner);
-        ContinueQuietRound(read, (self, request), nowMs);
+        // Without a partner, the first step is the last one, so it must follow the client's request.
+        var early = partner == self ? null : _ahead.Take(request, nowMs);
+        var round = AddRound(read, request with { Nonce = early?.Nonce ?? request.Nonce });
+        read.Quiet = new QuietRound(read.Request, read.Scope, round, partner);
+        Await(round, [self], nowMs);
+        if (early is null)
+            SliceRequests.Add((self, request));
+        else if (early.Value.Slice is { } slice)
+            OnSlice(slice, nowMs, wallMs: 0); // Only the last step uses the wall clock.
+    }
+
+    private void ExpectNextPage(RangeRead read, KeyInterval remaining, long nowMs)
+    {
+        var next = QuietRound.CreateRequest(
+            read.Request with
+            {
+                Interval = remaining,
+            },
+            read.Scope,
+            _configuration,
+            self,
+            ++_nonce
+        );
+        if (next is not null && _ahead.Expect(next, IsIdle, nowMs))
+            SliceRequests.Add((self, next));
     }
 
     private void ContinueQuietRound(RangeRead read, (int Member, RangeSliceRequest Request)? next, long nowMs)
@@ -443,6 +471,8 @@ internal sealed class RangeReader(
             Respond(read, response);
         else
             Enqueue(read);
+        if (read.Quiet.Result?.Remaining is { } remaining)
+            ExpectNextPage(read, remaining, nowMs);
         StartRounds(nowMs);
     }
 

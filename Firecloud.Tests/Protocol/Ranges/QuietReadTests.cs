@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -116,6 +117,41 @@ public sealed class QuietReadTests
     }
 
     [Fact]
+    public void Third_page_of_a_scan_is_listed_before_its_request_unless_that_is_late()
+    {
+        var request = ReadTwoPages();
+        _range.Start(request);
+        Assert.Equal([0], _range.Reader.SliceRequests.Select(sent => sent.Member));
+        var third = _range.Finish();
+        Assert.Equal((true, "k3=old"), (third.IsSnapshot, RangeHarness.Describe(third.Entries)));
+
+        _range.Advance(100);
+        _range.Store("k4", "new", sequence: 2);
+        _range.Start(request with { Interval = third.Remaining! });
+        Assert.Equal("k4=new", RangeHarness.Describe(_range.Finish().Entries));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Page_that_was_listed_ahead_never_hides_a_later_write(bool isQuorumAlone)
+    {
+        if (isQuorumAlone)
+        {
+            _range.Configuration = new Configuration(_range.Configuration.Members, new Votes([1, 5, 1, 1]), shards: 1, epoch: 2);
+            _range.Reader.SetConfiguration(_range.Configuration, _range.NowMs);
+            _range.Reader.SetView(RangeHarness.AllMembers, [], _range.NowMs);
+        }
+        var request = ReadTwoPages();
+        _range.Store("k3", "new", sequence: 2, RangeHarness.Self, 2, 3);
+        _range.Start(request);
+        if (isQuorumAlone)
+            Assert.Equal("k3=new", RangeHarness.Describe(_range.Finish().Entries));
+        else
+            AssertNotQuiet();
+    }
+
+    [Fact]
     public void Count_transfers_no_key_and_covers_only_the_scope()
     {
         for (var i = 0; i < 9000; i++)
@@ -126,6 +162,20 @@ public sealed class QuietReadTests
         _range.Start(Count);
         Assert.Equal(8101, _range.Finish().Count);
         Assert.Equal(0, _range.RecordsRead);
+    }
+
+    // Returns the request for the third page.
+    private RangeRequest ReadTwoPages()
+    {
+        for (var i = 1; i <= 5; i++)
+            _range.Store($"k{i}", "old");
+        var request = Listing with { Limit = 1 };
+        for (var page = 0; page < 2; page++)
+        {
+            _range.Start(request);
+            request = request with { Interval = _range.Finish().Remaining! };
+        }
+        return request;
     }
 
     private void AssertNotQuiet() => Assert.Same(QuietRound.NotQuiet, _range.Finish());

@@ -29,6 +29,15 @@ internal static class SnapshotMutants
             new Patch("[|_summary.Undecided > 0|]", "false")
         ),
         PatchedMutants.Create(
+            "ReadAheadWithoutPartner",
+            "A node that is a quorum by itself returns a page that it has listed before the request.",
+            SnapshotSwarms.Races,
+            new Patch("var early = [|partner == self|] ?", "false")
+        ) with
+        {
+            UnitTest = "Page_that_was_listed_ahead_never_hides_a_later_write",
+        },
+        PatchedMutants.Create(
             "SummaryIgnoresLog",
             "A summary omits a write that its replica has only in the commit log.",
             SnapshotSwarms.Races,
