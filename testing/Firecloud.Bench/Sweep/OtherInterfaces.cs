@@ -20,6 +20,7 @@ internal sealed class OtherInterfaces(ProcessCluster cluster, int httpPort) : ID
         BaseAddress = new Uri($"http://127.0.0.1:{httpPort}"),
         DefaultRequestHeaders = { { "X-Firecloud", "1" } },
     };
+    private readonly WorkDirectory _directory = new();
     private nint _library;
 
     private delegate int Initialize(string?[] servers);
@@ -50,7 +51,11 @@ internal sealed class OtherInterfaces(ProcessCluster cluster, int httpPort) : ID
         }
     }
 
-    public void Dispose() => _http.Dispose();
+    public void Dispose()
+    {
+        _http.Dispose();
+        _directory.Dispose();
+    }
 
     private async Task SendAsync(HttpMethod method, string path, string body, CancellationToken stop)
     {
@@ -65,15 +70,22 @@ internal sealed class OtherInterfaces(ProcessCluster cluster, int httpPort) : ID
             return;
         }
         using var events = new StreamReader(content);
-        for (var line = ""; line != "event: caughtup"; )
-            line = await events.ReadLineAsync(stop) ?? throw new IOException("The watch has ended.");
+        var end = path.StartsWith("/api/v1/watch", StringComparison.Ordinal) ? "event: caughtup" : "data:";
+        for (var line = ""; !line.StartsWith(end, StringComparison.Ordinal); )
+            line = await events.ReadLineAsync(stop) ?? throw new IOException("The events have ended.");
     }
 
     private async Task RunCommandAsync(string[] arguments)
     {
-        using var directory = new WorkDirectory();
-        var file = Path.Combine(directory.Path, "output");
-        var result = await cluster.RunAsync([.. arguments.Select(argument => argument == "FILE" ? file : argument)]);
+        var file = Path.Combine(_directory.Path, "file.backup");
+        if (arguments.Contains("OUTPUT"))
+            File.Delete(file);
+        if (Array.IndexOf(arguments, "TEXT") is >= 0 and var start)
+        {
+            await File.WriteAllTextAsync(file, string.Join(' ', arguments[(start + 1)..]));
+            arguments = [.. arguments[..start], "INPUT"];
+        }
+        var result = await cluster.RunAsync([.. arguments.Select(argument => argument is "INPUT" or "OUTPUT" ? file : argument)]);
         if (result.ExitCode != 0)
             throw new IOException(result.Errors.Trim());
     }
