@@ -33,7 +33,7 @@ internal sealed class MemberCommands(Option<string[]> nodesOption, Option<bool> 
 
     private static readonly Option<int?> Cell = new("--cell")
     {
-        Description = "The number of the cell. The default is the cell of the named member.",
+        Description = "The number of the cell. With several cells, a change that names no existing member requires it.",
         HelpName = "N",
     };
 
