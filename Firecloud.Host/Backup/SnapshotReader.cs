@@ -113,7 +113,7 @@ internal sealed class SnapshotReader(FirecloudClient client, ShardSet missing, C
                 var response = client.Nodes.RequestAsync(
                     $"{member}",
                     _receiver,
-                    round.Request with
+                    round.GetRequest(member) with
                     {
                         ClusterId = _clusterId,
                     },

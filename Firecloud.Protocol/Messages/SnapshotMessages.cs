@@ -23,6 +23,9 @@ internal enum SnapshotStep : byte
 
     /// <summary>Discards the snapshot.</summary>
     Release = 5,
+
+    /// <summary>Returns only the hash of the records that a Read would return.</summary>
+    Hash = 6,
 }
 
 /// <summary>A backup's request to one replica. See docs/internals/backups.md.</summary>
@@ -43,6 +46,8 @@ internal sealed record SnapshotRequest(SnapshotStep Step, ulong Id, int Limit, K
 /// <param name="IsDone">False if the replica cannot take the snapshot or no longer has it.</param>
 internal sealed record SnapshotResponse(bool IsDone)
 {
+    private const byte HashVersion = 12;
+
     /// <summary>Gets the replica's configuration in response to a Probe or a Pause.</summary>
     public Configuration? Configuration { get; init; }
 
@@ -51,6 +56,12 @@ internal sealed record SnapshotResponse(bool IsDone)
 
     /// <summary>Gets the number of user keys in response to a Probe or a Pause.</summary>
     public long KeyCount { get; init; }
+
+    /// <summary>Gets a value indicating whether the replica supports <see cref="SnapshotStep.Hash"/>.</summary>
+    public bool CanHash { get; init; }
+
+    /// <summary>Gets the hash that replaces the records in response to a <see cref="SnapshotStep.Hash"/>.</summary>
+    public UInt128? Hash { get; init; }
 
     /// <summary>Gets the records that were read, in key order and including tombstones.</summary>
     public IReadOnlyList<KeyedRecord> Records { get; init; } = [];
@@ -63,7 +74,12 @@ internal sealed record SnapshotResponse(bool IsDone)
     /// that transaction, so the response reports a lost snapshot, which makes it take another one.
     /// </summary>
     public SnapshotResponse ForVersion(byte version) =>
-        version < CommitRecord.WideVersion && Records.Any(HasWideCommit) ? new(IsDone: false) : this;
+        version < CommitRecord.WideVersion && Records.Any(HasWideCommit)
+            ? new(IsDone: false)
+            : this with
+            {
+                CanHash = CanHash && version >= HashVersion,
+            };
 
     private static bool HasWideCommit(KeyedRecord record) =>
         TransactionKeys.IsSlot(record.Key.Span) && CommitRecord.IsWide(record.Stored.Record.Value);

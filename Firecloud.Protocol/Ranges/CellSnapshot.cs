@@ -13,12 +13,20 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
 {
     private const int ReadTimeoutMs = 2000;
     private const int MaxReadAttempts = 5;
+    private const int MaxRoundsWithoutHashes = 64;
 
     // Reads go to the shortest prefix of this list that forms a quorum.
     private readonly List<Member> _members = [.. members.OrderByDescending(member => GetVotes(state.Configuration!, member))];
 
     private readonly BulkWindow _window = new();
     private long _waitedMs; // The total time spent waiting for this cell, which serves as the clock of the window.
+
+    // Unequal hashes waste a round, so each further failure doubles the number of rounds in which all members send records.
+    private int _backoffRounds;
+    private int _roundsWithoutHashes;
+
+    /// <summary>Gets a value indicating whether all members support <see cref="SnapshotStep.Hash"/>.</summary>
+    public bool CanHash { get; init; }
 
     public Configuration Configuration => state.Configuration!;
 
@@ -28,7 +36,8 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
 
     /// <summary>
     /// Reads the next slice of records from a quorum into the cursor. The caller must send each yielded request and store its
-    /// responses before it advances the iterator. If the read fails, <see cref="HasQuorum"/> becomes false.
+    /// responses before it advances the iterator. If the read fails, <see cref="HasQuorum"/> becomes false. Otherwise, the caller
+    /// repeats it while the cursor has no records.
     /// </summary>
     public IEnumerable<SnapshotRound> ReadSlice(Cursor cursor)
     {
@@ -36,13 +45,21 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
         {
             var allowance = _window.GetAllowance(_waitedMs);
             var request = new SnapshotRequest(SnapshotStep.Read, id, allowance.Bytes, cursor.Unread!);
-            var round = new SnapshotRound(quorum, request, attempt * _window.GetTimeoutMs(ReadTimeoutMs));
+            var round = new SnapshotRound(quorum, request, attempt * _window.GetTimeoutMs(ReadTimeoutMs))
+            {
+                ComparesHashes = CanHash && quorum.Length > 1 && _roundsWithoutHashes == 0 && attempt == 1,
+            };
             yield return round;
             _waitedMs += round.ElapsedMs;
             if (round.Done.Count() == quorum.Length)
             {
                 _window.OnResponse(allowance, round.Done.Max(done => SizeOf(done.Response)), _waitedMs);
-                Merge([.. round.Done.Select(done => done.Response)], cursor);
+                SnapshotResponse[] slices = [.. round.Done.Select(done => done.Response)];
+                _roundsWithoutHashes = Math.Max(0, _roundsWithoutHashes - 1);
+                if (!round.ComparesHashes)
+                    Merge(slices, cursor);
+                else if (CompareHashes(slices))
+                    Merge(slices[..1], cursor);
                 yield break;
             }
             foreach (var (member, response) in quorum.Zip(round.Responses).Where(pair => pair.Second is not { IsDone: true }))
@@ -53,6 +70,15 @@ internal sealed class CellSnapshot(ulong id, SnapshotResponse state, IEnumerable
             }
         }
         _members.Clear();
+    }
+
+    private bool CompareHashes(SnapshotResponse[] slices)
+    {
+        var hash = SliceHash.Compute(slices[0].Records);
+        var areEqual = slices.Skip(1).All(other => other.Hash == hash && other.Last == slices[0].Last);
+        _backoffRounds = areEqual ? _backoffRounds / 2 : Math.Min((2 * _backoffRounds) + 1, MaxRoundsWithoutHashes);
+        _roundsWithoutHashes = areEqual ? 0 : _backoffRounds;
+        return areEqual;
     }
 
     private static long SizeOf(SnapshotResponse slice) =>

@@ -206,7 +206,10 @@ internal sealed class ClusterSnapshot(ulong id, Configuration home, ShardSet mis
         var quorums = responses
             .Where(done => done.Response.Configuration is { } configuration && IsOfThisCluster(configuration))
             .GroupBy(done => (done.Response.Configuration!.Placement.Cell, done.Response.Configuration.Epoch))
-            .Select(epoch => new CellSnapshot(id, epoch.First().Response, epoch.Select(done => done.Member)))
+            .Select(epoch => new CellSnapshot(id, epoch.First().Response, epoch.Select(done => done.Member))
+            {
+                CanHash = epoch.All(done => done.Response.CanHash),
+            })
             .Where(cell => cell.HasQuorum)
             .OrderByDescending(cell => cell.Configuration.Epoch)
             .ToList();

@@ -1,7 +1,5 @@
-using System.Buffers.Binary;
 using System.IO.Hashing;
 using System.Runtime.InteropServices;
-using System.Security.Cryptography;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -201,7 +199,7 @@ internal static class RangeSliceServer
             hasMore = request.Interval.After(key.Span, request.IsReverse) is not null;
             break;
         }
-        var hash = ComputeHash(entries);
+        var hash = SliceHash.Compute(entries);
         var isSame = !hasMore && hash == request.LeadHash;
         return new RangeSlice(self, configuration.Epoch, request.Nonce, store.CrashVector, isSame ? [] : entries, hasMore)
         {
@@ -212,20 +210,6 @@ internal static class RangeSliceServer
             SkippedRecords = skipped,
             LastSkipped = lastSkipped,
         };
-    }
-
-    // Hashes a slice's entries. Values are omitted, because a version uniquely identifies its value. The hash is cryptographic,
-    // because clients choose the keys, and a collision would make replicas with different records appear to agree.
-    private static UInt128 ComputeHash(List<SliceEntry> entries)
-    {
-        var writer = new ByteWriter(Votes.MaxMembers, 0);
-        foreach (var entry in entries)
-        {
-            writer.WriteKey(entry.Key);
-            writer.WriteVersion(entry.Version);
-            writer.WriteByte(entry.IsUnaccepted ? (byte)1 : (byte)0);
-        }
-        return BinaryPrimitives.ReadUInt128LittleEndian(SHA256.HashData(writer.WrittenSpan));
     }
 
     // Fetches keys in small batches to bound memory usage, because a malicious client can craft many keys that hash to the same

@@ -337,6 +337,7 @@ internal sealed class Replica
             Configuration = Configuration,
             WallMs = wallMs,
             KeyCount = _store.Totals.Keys,
+            CanHash = true,
         };
         Snapshots.Handle(request, state, nowMs, respond);
     }

@@ -71,7 +71,7 @@ internal sealed class SnapshotServer(IRecordStore store, int maxSliceBytes) : IB
                 _pauses.Remove(request.Id);
                 respond(new(IsDone: true));
                 break;
-            case SnapshotStep.Read when exists:
+            case SnapshotStep.Read or SnapshotStep.Hash when exists:
                 _reads.RemoveAll(read => read.Request.Id == request.Id); // The backup has abandoned any earlier read.
                 var maxBytes = request.Limit > 0 ? Math.Min(request.Limit, MaxResponseBytes) : MaxResponseBytes;
                 _reads.Add(new PendingRead(request, respond) { DueMs = nowMs + MaxReadMs, MaxBytes = maxBytes });
@@ -105,7 +105,11 @@ internal sealed class SnapshotServer(IRecordStore store, int maxSliceBytes) : IB
             _reads.Add(read);
             return;
         }
-        read.Respond(new(IsDone: true) { Records = read.Records, Last = last });
+        var response = new SnapshotResponse(IsDone: true) { Last = last };
+        var isHash = read.Request.Step == SnapshotStep.Hash;
+        read.Respond(
+            isHash ? response with { Hash = SliceHash.Compute(read.Records) } : response with { Records = read.Records }
+        );
     }
 
     /// <summary>Discards the snapshots that were not resumed or renewed in time.</summary>

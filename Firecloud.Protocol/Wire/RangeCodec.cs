@@ -459,13 +459,13 @@ internal static class RangeCodec
     private static RangeSummary ReadSummary(ref ByteReader reader) =>
         new(reader.ReadSigned(), reader.ReadSigned(), reader.ReadSigned(), reader.ReadFixed64(), reader.ReadSigned());
 
-    private static void WriteHash(ByteWriter writer, UInt128 hash)
+    public static void WriteHash(ByteWriter writer, UInt128 hash)
     {
         writer.WriteFixed64((ulong)(hash >> 64));
         writer.WriteFixed64((ulong)(hash & ulong.MaxValue));
     }
 
-    private static UInt128 ReadHash(ref ByteReader reader) => new(reader.ReadFixed64(), reader.ReadFixed64());
+    public static UInt128 ReadHash(ref ByteReader reader) => new(reader.ReadFixed64(), reader.ReadFixed64());
 
     private static void Write(ByteWriter writer, IReadOnlyList<SliceEntry> entries)
     {

@@ -13,6 +13,8 @@ namespace Firecloud.Tests.Backup;
 
 public sealed class ClusterSnapshotTests
 {
+    private const byte VersionOfHashes = 12;
+
     private static readonly Configuration OneNode = new([new Member("a", 1)], new Votes([1]), StoreFixture.Shards);
 
     [Fact]
@@ -80,6 +82,46 @@ public sealed class ClusterSnapshotTests
         Assert.Equal(2000, Save(store, msPerRound: 0, link: link)!.Count);
 
         Assert.InRange(link.LongestQueueMs, 15, 40);
+    }
+
+    [Theory]
+    [InlineData(VersionOfHashes, 0, 1000, 1100)]
+    [InlineData(VersionOfHashes, 1000, 2000, 2400)]
+    [InlineData(VersionOfHashes - 1, 0, 2000, 2000)]
+    public void Second_member_sends_records_only_if_they_differ_or_the_backup_is_older(
+        byte version,
+        int newerKeys,
+        int minRecords,
+        int maxRecords
+    )
+    {
+        var pair = new Configuration([new Member("a", 1), new Member("b", 1)], new Votes([1, 1]), StoreFixture.Shards);
+        using var first = new MemoryRecordStore(StoreFixture.Shards, 2);
+        using var second = new MemoryRecordStore(StoreFixture.Shards, 2);
+        Write(first, 1000, 1, "old");
+        Write(second, 1000, 1, "old");
+        Write(second, newerKeys, 2, "new");
+        SnapshotServer[] servers = [new(first, maxSliceBytes: 200), new(second, maxSliceBytes: 200)];
+        var state = new SnapshotResponse(IsDone: true) { Configuration = pair, CanHash = true };
+        var snapshot = new ClusterSnapshot(1, pair, default);
+        List<string?> saved = [];
+        var sentRecords = 0;
+
+        foreach (var round in snapshot.Take(100).Concat(snapshot.Read((_, record) => saved.Add(Make.Text(record.Value)))))
+        {
+            round.Responses = new SnapshotResponse?[servers.Length];
+            foreach (var (i, member) in round.Members.Index())
+            {
+                servers[i]
+                    .Handle(round.GetRequest(member), state, 0, response => round.Responses[i] = response.ForVersion(version));
+                while (servers[i].HasWork)
+                    servers[i].Step();
+            }
+            sentRecords += round.Done.Sum(done => done.Response.Records.Count);
+        }
+
+        Assert.Equal(Enumerable.Repeat(newerKeys > 0 ? "new" : "old", 1000), saved);
+        Assert.InRange(sentRecords, minRecords, maxRecords);
     }
 
     private static MemoryRecordStore CreateNearlyFullStore()

@@ -246,6 +246,8 @@ internal sealed class RandomMessages(Random random)
                 KeyCount = random.Next(),
                 Records = RandomArray(RandomKeyedRecord),
                 Last = NextBool() ? Key() : null,
+                CanHash = NextBool(),
+                Hash = NextBool() ? new UInt128(NextUInt64(), NextUInt64()) : null,
             },
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(RandomConfigurations.Next(random, Epoch)),
             MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(Epoch(), (uint)random.Next()),

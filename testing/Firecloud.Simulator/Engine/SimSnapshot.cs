@@ -79,7 +79,7 @@ internal sealed class SimSnapshot(Simulation simulation, int timeoutMs)
         {
             var node = simulation.Nodes[SimGroup.NodeOf(member)];
             Transmit(round, node, () =>
-                node.Replica.OnSnapshotRequest(round.Request, response => Transmit(round, node, () => Add(response)))
+                node.Replica.OnSnapshotRequest(round.GetRequest(member), response => Transmit(round, node, () => Add(response)))
             );
 
             void Add(SnapshotResponse response)

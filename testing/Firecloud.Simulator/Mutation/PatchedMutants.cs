@@ -479,6 +479,12 @@ all = [];
             new Patch("if ([|votes >= Configuration.Votes.Quorum|]) return [..", "true")
         ),
         Create(
+            "SnapshotIgnoresHash",
+            "A backup saves the records of one member although the others have different ones.",
+            BackupSwarms.AllFaults,
+            new Patch("[|other.Hash == hash|] && other.Last", "true")
+        ),
+        Create(
             "SnapshotIgnoresCommit",
             "A backup saves the old value of a key that a committed transaction has locked.",
             BackupSwarms.Groups,
