@@ -216,13 +216,20 @@ public class EnduranceTests
         Assert.False(LevelsOff(60, _ => 300));
 
         static bool LevelsOff(int samples, Func<int, double> value) =>
-            Metric
-                .Handles.Judge(
-                    [.. Enumerable.Range(0, samples).Select(t => new Measurement(At(t), "", "", value(t)))],
-                    At(0),
-                    At(90)
-                )
-                .LevelsOff;
+            Metric.Handles.Judge(CreateSeries(samples, value), control: [], At(0), At(90)).LevelsOff;
+    }
+
+    [Theory]
+    [InlineData(1.5, 1.5, true)]
+    [InlineData(1.5, 1, false)]
+    [InlineData(1, 0.5, false)]
+    public void Processor_use_and_latency_may_grow_only_with_the_control_load(double growth, double slowdown, bool levelsOff)
+    {
+        var series = CreateSeries(90, time => time < 60 ? 100 : 100 * growth);
+        var control = CreateSeries(90, time => time < 60 ? 1 : slowdown);
+        Assert.Equal(levelsOff, Metric.Cpu.Judge(series, control, At(0), At(90)).LevelsOff);
+        Assert.Equal(levelsOff, Metric.P99.Judge(series, control, At(0), At(90)).LevelsOff);
+        Assert.Equal(growth == 1, Metric.Memory.Judge(CreateSeries(90, time => time < 60 ? 1000 : 1000 * growth), control, At(0), At(90)).LevelsOff);
     }
 
     [Fact]
@@ -257,6 +264,9 @@ public class EnduranceTests
         Assert.Contains("planted", File.ReadAllText(Path.Combine(directory.Path, "report.md")), StringComparison.Ordinal);
         Assert.True(File.Exists(Path.Combine(directory.Path, "memory.svg")));
     }
+
+    private static Measurement[] CreateSeries(int samples, Func<int, double> value) =>
+        [.. Enumerable.Range(0, samples).Select(time => new Measurement(At(time), "", "", value(time)))];
 
     private static DateTime At(int second) => Start.AddSeconds(second);
 }

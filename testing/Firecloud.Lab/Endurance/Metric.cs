@@ -16,9 +16,10 @@ internal sealed record Metric(string Name, string Title, double? Allowance, stri
     public static readonly Metric Disk = new("disk", "Data directory (MiB)", 64);
     public static readonly Metric Handles = new("handles", "Open files and sockets", 0);
     public static readonly Metric Threads = new("threads", "Threads", 4);
-    public static readonly Metric P99 = new("p99", "p99 of successful operations (ms)", 10);
+    public static readonly Metric P99 = new("p99", "p99 of successful operations (ms)", 10) { FollowsMachine = true };
     public static readonly Metric Throughput = new("throughput", "Successful operations per second", null);
-    public static readonly Metric Cpu = new("cpu", "Processor use (cores)", 0.02);
+    public static readonly Metric Cpu = new("cpu", "Processor use (cores)", 0.02) { FollowsMachine = true };
+    public static readonly Metric Control = new("control", "Duration of the control load (ms)", null);
     public static readonly Metric Steal = new("steal", "Processor time withheld by the hypervisor (cores)", null);
     public static readonly Metric Collections = new(
         "collections",
@@ -38,6 +39,7 @@ internal sealed record Metric(string Name, string Title, double? Allowance, stri
         P99,
         Throughput,
         Cpu,
+        Control,
         Steal,
         Collections,
         new("keys", "Keys", 0, "firecloud_keys"),
@@ -51,20 +53,24 @@ internal sealed record Metric(string Name, string Title, double? Allowance, stri
         new("requests", "Backlog: pending requests", 20, "firecloud_requests_pending"),
     ];
 
+    /// <summary>Gets a value indicating whether the metric is judged relative to <see cref="Control"/>.</summary>
+    public bool FollowsMachine { get; init; }
+
     /// <summary>
     /// Checks whether the metric has stopped growing, by comparing its medians in the middle and last thirds of the run. A series
     /// without samples fails the check.
     /// </summary>
-    public (double Middle, double Last, bool LevelsOff) Judge(IReadOnlyList<Measurement> series, DateTime from, DateTime to)
+    public (double Middle, double Last, bool LevelsOff) Judge(IEnumerable<Measurement> series, IEnumerable<Measurement> control, DateTime from, DateTime to)
     {
-        var (middle, last) = (GetMedian(third: 1), GetMedian(third: 2));
-        return (middle, last, last <= middle * (1 + MaxGrowth) + Allowance);
+        var (middle, last) = (GetMedian(series, third: 1), GetMedian(series, third: 2));
+        var slowdown = FollowsMachine ? GetMedian(control, third: 2) / GetMedian(control, third: 1) : 1;
+        return (middle, last, last <= middle * slowdown * (1 + MaxGrowth) + Allowance);
 
-        double GetMedian(int third)
+        double GetMedian(IEnumerable<Measurement> samples, int third)
         {
             double[] values =
             [
-                .. series.Where(m => (int)(3 * (m.At - from) / (to - from)) == third).Select(m => m.Value).Order(),
+                .. samples.Where(m => (int)(3 * (m.At - from) / (to - from)) == third).Select(m => m.Value).Order(),
             ];
             return values is [] ? double.NaN : values[values.Length / 2];
         }

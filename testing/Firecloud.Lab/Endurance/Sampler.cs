@@ -13,6 +13,7 @@ internal sealed class Sampler(LoadRunner load)
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(10);
 
     private readonly Dictionary<string, (int Process, TimeSpan Cpu, DateTime At)> _previous = [];
+    private readonly ControlLoad _control = new();
     private (DateTime At, TimeSpan Total)? _steal;
 
     public Task RunAsync() => load.RepeatAsync("sampler", Interval, SampleAsync);
@@ -27,6 +28,7 @@ internal sealed class Sampler(LoadRunner load)
         }
         load.Cluster.CollectLogs();
         SampleStealTime();
+        load.Log.Measure(Metric.Control.Name, "machine", _control.MeasureMs());
         SampleProcess(Clients, Environment.ProcessId);
         foreach (var node in load.Cluster.Cells.Nodes.RunningNodes)
         {
