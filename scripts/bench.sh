@@ -33,7 +33,7 @@ case "${1:-}" in
             FIRECLOUD_PUBLISH=1 scripts/bench.sh "$@" --seconds 5 || { status=$?; [[ $status == 1 ]] || exit "$status"; }
         }
         for suite in results collections; do
-            publish "$suite" --rounds 3 --warm 30 --max-warm 60
+            publish "$suite" --rounds 3 --warm 30 --max-warm 120
         done
         publish applications
         publish cells

@@ -229,7 +229,10 @@ public class EnduranceTests
         var control = CreateSeries(90, time => time < 60 ? 1 : slowdown);
         Assert.Equal(levelsOff, Metric.Cpu.Judge(series, control, At(0), At(90)).LevelsOff);
         Assert.Equal(levelsOff, Metric.P99.Judge(series, control, At(0), At(90)).LevelsOff);
-        Assert.Equal(growth == 1, Metric.Memory.Judge(CreateSeries(90, time => time < 60 ? 1000 : 1000 * growth), control, At(0), At(90)).LevelsOff);
+        Assert.Equal(
+            growth == 1,
+            Metric.Memory.Judge(CreateSeries(90, time => time < 60 ? 1000 : 1000 * growth), control, At(0), At(90)).LevelsOff
+        );
     }
 
     [Fact]

@@ -49,7 +49,12 @@ internal static class EnduranceReport
             select (
                 metric.Title,
                 Series: series,
-                Result: metric.Judge(samples[metric.Name].Where(m => m.Series == series), samples[Metric.Control.Name], load.From, load.To)
+                Result: metric.Judge(
+                    samples[metric.Name].Where(m => m.Series == series),
+                    samples[Metric.Control.Name],
+                    load.From,
+                    load.To
+                )
             )
         ).ToList();
         var (violations, finished) = (

@@ -60,7 +60,12 @@ internal sealed record Metric(string Name, string Title, double? Allowance, stri
     /// Checks whether the metric has stopped growing, by comparing its medians in the middle and last thirds of the run. A series
     /// without samples fails the check.
     /// </summary>
-    public (double Middle, double Last, bool LevelsOff) Judge(IEnumerable<Measurement> series, IEnumerable<Measurement> control, DateTime from, DateTime to)
+    public (double Middle, double Last, bool LevelsOff) Judge(
+        IEnumerable<Measurement> series,
+        IEnumerable<Measurement> control,
+        DateTime from,
+        DateTime to
+    )
     {
         var (middle, last) = (GetMedian(series, third: 1), GetMedian(series, third: 2));
         var slowdown = FollowsMachine ? GetMedian(control, third: 2) / GetMedian(control, third: 1) : 1;
