@@ -10,7 +10,7 @@
 # Redis clients connect to localhost:7379 through 7382, and the web UI is at http://localhost:9808. Library clients and the
 # firecloud command connect to localhost:8808 through 8811, or to node-0:8808 from a container on the same network.
 x-node: &node
-  image: ${FIRECLOUD_IMAGE:-firecloud:1.2.0}
+  image: ${FIRECLOUD_IMAGE:-firecloud:1.3.0}
   command: [serve]
   restart: on-failure
   read_only: true
