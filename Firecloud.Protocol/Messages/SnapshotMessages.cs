@@ -74,12 +74,9 @@ internal sealed record SnapshotResponse(bool IsDone)
     /// that transaction, so the response reports a lost snapshot, which makes it take another one.
     /// </summary>
     public SnapshotResponse ForVersion(byte version) =>
-        version < CommitRecord.WideVersion && Records.Any(HasWideCommit)
-            ? new(IsDone: false)
-            : this with
-            {
-                CanHash = CanHash && version >= HashVersion,
-            };
+        version < CommitRecord.WideVersion && Records.Any(HasWideCommit) ? new(IsDone: false)
+        : version < HashVersion && CanHash ? this with { CanHash = false }
+        : this;
 
     private static bool HasWideCommit(KeyedRecord record) =>
         TransactionKeys.IsSlot(record.Key.Span) && CommitRecord.IsWide(record.Stored.Record.Value);
