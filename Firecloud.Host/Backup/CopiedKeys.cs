@@ -15,33 +15,39 @@ internal sealed class CopiedKeys
     private const string IncompleteSuffix = ".incomplete";
 
     private readonly string _identity;
-    private readonly string _location;
+    private readonly string _route;
     private readonly Action<string> _warn;
     private List<UInt128> _saved = [];
     private List<UInt128> _next = [];
     private bool _isAppendable;
+    private bool _isRouteUsed;
 
     /// <param name="identity">A text that identifies the source and the target.</param>
-    /// <param name="location">A similar text that stays the same when the source restarts.</param>
+    /// <param name="route">
+    /// A text that identifies only the cluster and the direction, because a Redis server that has restarted at another address
+    /// cannot be told from a second server.
+    /// </param>
     /// <param name="warn">Receives a message if a file cannot be read or written.</param>
-    public CopiedKeys(string identity, string location, Action<string> warn)
+    public CopiedKeys(string identity, string route, Action<string> warn)
     {
         _identity = identity;
-        _location = location;
+        _route = route;
         _warn = warn;
         Include(identity);
-        if (!HasHistory)
-            TryAccess(() => IsIncomplete = File.Exists(GetPath(location)));
+        TryAccess(() => _isRouteUsed = File.Exists(GetPath(route)));
     }
 
     /// <summary>Gets a value indicating whether an earlier copy is known.</summary>
     public bool HasHistory { get; private set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether the target may have keys of the source that the list lacks, as after a restart of
-    /// the source or a copy from another machine.
+    /// Gets or sets a value indicating whether the target may have keys of the source that the list lacks, as after a restart or
+    /// a move of the source, or a copy from another machine.
     /// </summary>
     public bool IsIncomplete { get; set; }
+
+    /// <summary>Notes that the target has an extra key of unknown origin, which another list of the route may have had.</summary>
+    public void OnForeignKey() => IsIncomplete |= _isRouteUsed && !HasHistory;
 
     /// <summary>Reads the keys that were saved with the given identity, if there are any.</summary>
     public void Include(string identity) =>
@@ -74,7 +80,7 @@ internal sealed class CopiedKeys
         {
             var path = GetPath(_identity);
             Directory.CreateDirectory(Path.GetDirectoryName(path)!);
-            File.WriteAllBytes(GetPath(_location), []);
+            File.WriteAllBytes(GetPath(_route), []);
             if (IsIncomplete)
                 File.WriteAllBytes(path + IncompleteSuffix, []);
             var temporary = $"{path}.partial";

@@ -286,9 +286,14 @@ internal sealed class Transfer(ITransferSource source, ITransferTarget target, C
             Copied.Add(key);
         var isDeletable = MayChange(key);
         if (isDeletable)
+        {
             _extraKeys.Write(key);
+        }
         else
+        {
             ForeignKeys++;
+            Copied?.OnForeignKey();
+        }
         Report(KeyStatus.Extra, key, isDeletable ? "" : ForeignReason);
     }
 

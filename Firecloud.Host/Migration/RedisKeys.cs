@@ -51,9 +51,6 @@ internal sealed class RedisKeys : ITransferTarget
     /// <remarks>The address is unsuitable, because a tunnel or a temporary server gives it to one source after another.</remarks>
     public string Identity => $"{_session.RunId ?? $"{Guid.NewGuid()}"} {Selection}";
 
-    /// <summary>Gets a text that identifies the address of the server and the selected databases.</summary>
-    public string Location => $"{_session.Address} {Selection}";
-
     /// <summary>Gets a value indicating whether a database that is not selected has had keys.</summary>
     public bool IsServerShared => _session.KeyCounts.Keys.Except(_databases.Select(database => database.Number)).Any();
 

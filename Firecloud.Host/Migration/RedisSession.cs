@@ -32,7 +32,7 @@ internal sealed class RedisSession(ConfigurationOptions options) : IDisposable
     /// <summary>Gets the key count of each database in which <see cref="CountKeysAsync"/> has ever found keys.</summary>
     public Dictionary<int, long> KeyCounts { get; } = [];
 
-    public string Address => EndPointCollection.ToString(options.EndPoints[0]);
+    private string Address => EndPointCollection.ToString(options.EndPoints[0]);
 
     public bool HasExpireTime { get; private set; }
 

@@ -121,6 +121,26 @@ public sealed class ImportSafetyTests : IAsyncLifetime, IDisposable
     }
 
     [ConditionalFact(Needs.Redis)]
+    public async Task Cut_over_after_a_move_of_Redis_asks_about_the_copies_from_its_old_address()
+    {
+        await using var oldServer = await RealRedis.StartAsync();
+        await using var newServer = await RealRedis.StartAsync();
+        await using var before = await RespTestClient.ConnectAsync(oldServer.Port);
+        await using var after = await RespTestClient.ConnectAsync(newServer.Port);
+        var url = $"redis://127.0.0.1:{newServer.Port}";
+        await SendAsync(before, "SET blog:1 a");
+        await SendAsync(after, "SET blog:2 a");
+        await RunAsync(0, "import", $"redis://127.0.0.1:{oldServer.Port}");
+        await RunAsync(0, "import", url);
+        string[] import = ["import", url, "--overwrite", "--delete-extra"];
+
+        Assert.Matches("(?s)extra\tblog:1.*--delete-foreign", await RunAsync(3, import));
+
+        await RunAsync(0, [.. import, "--delete-foreign", "blog:"]);
+        Assert.Equal(["blog:2"], await GetKeysAsync(_firecloud));
+    }
+
+    [ConditionalFact(Needs.Redis)]
     public async Task Export_does_not_delete_the_keys_that_the_cluster_has_lost_with_its_stores()
     {
         await using var server = await RealRedis.StartAsync();

@@ -270,7 +270,7 @@ internal static partial class MigrationCommands
                 // The lists end with the cluster's stores, because a key that it has lost would look like one that was deleted.
                 var origin = await cluster.FetchOriginAsync(client, stop);
                 var route = $"{policy.StepName} {origin}";
-                var copied = new CopiedKeys($"{route} {redis.Identity}", $"{route} {redis.Location}", Printer.PrintError);
+                var copied = new CopiedKeys($"{route} {redis.Identity}", route, Printer.PrintError);
                 // An export carries back the deletions of imported keys. An import never adopts the keys of an export, which may
                 // belong to other applications.
                 if (isExport)

@@ -134,8 +134,9 @@ internal sealed class TransferCommand(TransferPolicy policy, bool json, Cancella
             yield return "The source has no keys to copy, so --delete-extra would delete all keys. Check the source.";
         if (IsOriginInDoubt(transfer))
             yield return $"{Printer.FormatCount(transfer.ForeignKeys, "extra key")} may belong to another application, or "
-                + "may have been deleted in the source after a copy that is not recorded, such as one before a restart of Redis. To "
-                + "keep them, add --ignore-foreign. To delete those that have a prefix, use --delete-extra --delete-foreign PREFIX.";
+                + "may have been deleted in the source after a copy that is not recorded, such as one before a restart of Redis or "
+                + "with another server. To keep them, add --ignore-foreign. To delete those that have a prefix, use --delete-extra "
+                + "--delete-foreign PREFIX.";
         if (!policy.Follows)
             yield break;
         if (transfer.DeletableKeys > 0 && !policy.DeletesExtraKeys)
