@@ -50,11 +50,14 @@ internal sealed class RedisFollower(
     private static readonly TimeSpan IdleTime = TimeSpan.FromSeconds(3);
 
     private readonly HashSet<Key> _streams = [];
+    private readonly HashSet<Key> _flushed = []; // The keys that a flush or a swap has removed from Redis, but not yet here.
     private readonly Dictionary<Key, string> _unsupported = [];
     private readonly Stopwatch _sinceStreams = Stopwatch.StartNew();
     private readonly Stopwatch _sinceWrite = Stopwatch.StartNew();
     private long _caughtUpAt = Stopwatch.GetTimestamp();
     private bool _wasIdle;
+    private bool _isComparingAfterFlush;
+    private int _flushCount;
     private HashSet<Key>? _reportedNames; // The names that Redis has reported during a switch.
     private Key _lastWrite;
 
@@ -65,6 +68,9 @@ internal sealed class RedisFollower(
 
     /// <summary>Gets the number of writes and deletions that have been copied, without expirations.</summary>
     public long CopiedChanges { get; private set; }
+
+    /// <summary>Gets the number of keys that a flush or a swap has removed from Redis, and that the cluster still has.</summary>
+    public int PostponedDeletions => _flushed.Count;
 
     /// <summary>Gets the changed keys that cannot be copied, each with the reason.</summary>
     public IReadOnlyDictionary<Key, string> Unsupported => _unsupported;
@@ -86,15 +92,15 @@ internal sealed class RedisFollower(
     /// <summary>Copies the changes that Redis has reported so far.</summary>
     public Task CatchUpAsync() => RetryAsync(() => CatchUpAsync(isSwitching: false));
 
-    /// <summary>Copies all remaining changes, and checks that Redis is no longer written.</summary>
-    /// <returns>A description of a write that happened during the call, or null if the cluster now equals Redis.</returns>
+    /// <summary>Copies all changes except the postponed deletions, and checks that Redis is no longer written.</summary>
+    /// <returns>A description of a write that happened during the call, or null.</returns>
     public async Task<string?> FinishAsync()
     {
         long? writesBefore = null;
         long? writesAfter = null;
         await RetryAsync(async () => writesBefore = await changes.CountWritesAsync());
         await RetryAsync(() => CatchUpAsync(isSwitching: true));
-        var copied = CopiedChanges;
+        var (copied, flushes) = (CopiedChanges, _flushCount);
         HashSet<Key> names = [];
         _reportedNames = names;
         await Task.Delay(QuietTime, stop);
@@ -103,7 +109,7 @@ internal sealed class RedisFollower(
         _reportedNames = null;
         // A write may leave no difference, as when a worker takes a job immediately. A report alone may be an expiration.
         var mayBeWritten = names.Count > 0 && (writesAfter is null || writesAfter != writesBefore);
-        if (DescribeChange(copied) is { } change)
+        if (DescribeChange(copied, flushes) is { } change)
             return change;
         if (!mayBeWritten)
             return null;
@@ -112,11 +118,19 @@ internal sealed class RedisFollower(
         if (await changes.ObserveAsync(redis.DatabaseNumbers, names, QuietTime).WaitAsync(stop) is { } write)
             return write;
         await RetryAsync(() => CatchUpAsync(isSwitching: true));
-        return DescribeChange(copied);
+        return DescribeChange(copied, flushes);
     }
 
-    private string? DescribeChange(long copiedBefore) =>
-        changes.HasReplacedDatabase ? "a database has been flushed or swapped"
+    /// <summary>Deletes the keys that a flush or a swap has removed. This is the last step of an accepted switch.</summary>
+    public async Task DeleteFlushedKeysAsync()
+    {
+        foreach (var batch in _flushed.Select(KeyState.Absent).Chunk(MaxBatchKeys))
+            await ApplyAsync(batch);
+        _flushed.Clear();
+    }
+
+    private string? DescribeChange(long copiedBefore, int flushesBefore) =>
+        changes.HasReplacedDatabase || _flushCount != flushesBefore ? "a database has been flushed or swapped"
         : CopiedChanges == copiedBefore ? null
         : $"the key {Escaping.Word(DatabaseKeys.ToName(_lastWrite.Bytes))} has changed";
 
@@ -157,6 +171,8 @@ internal sealed class RedisFollower(
             }
             changes.HasReplacedDatabase = false;
             changes.IsIncomplete = true;
+            _isComparingAfterFlush = true;
+            _flushCount++;
         }
         _wasIdle = !isSwitching && (_wasIdle || _sinceWrite.Elapsed > IdleTime);
         if (changes.IsIncomplete)
@@ -174,7 +190,7 @@ internal sealed class RedisFollower(
         Volatile.Write(ref _caughtUpAt, startedAt);
     }
 
-    // An operator may flush Redis after the application has moved, so a flush is copied only once a later write has been seen.
+    // An operator may flush Redis after the application has moved, so the follower pauses until it sees a later write.
     private async Task<bool> IsStillInUseAsync(HashSet<Key> keys) =>
         await ReadStatesAsync(redis.ReadAsync([.. keys])).CountAsync(IsChange, stop) > 0;
 
@@ -200,6 +216,7 @@ internal sealed class RedisFollower(
         _wasIdle = false;
         await MirrorAsync(redis.ReadAsync(), [.. mirror.Keys, .. _unsupported.Keys]);
         changes.IsIncomplete = false;
+        _isComparingAfterFlush = false;
     }
 
     // Copies the records that differ, and deletes the given keys unless they have a record.
@@ -218,6 +235,7 @@ internal sealed class RedisFollower(
                 continue;
             }
             absent.Remove(state.Key);
+            _flushed.Remove(state.Key);
             if (state.Summary?.Type == ValueKind.Stream)
                 _streams.Add(state.Key);
             if (!IsChange(state))
@@ -239,6 +257,10 @@ internal sealed class RedisFollower(
         // A stream can be unsupported for a moment, if one of its groups is deleted while it is read.
         _streams.ExceptWith(absent.Where(key => !_unsupported.ContainsKey(key)));
         absent.RemoveWhere(key => mirror.Find(key) is null);
+        // A write after a flush may come from a forgotten client. Only the switch shows that the application has not moved.
+        if (_isComparingAfterFlush)
+            _flushed.UnionWith(absent);
+        absent.RemoveWhere(_flushed.Contains);
         if (absent.Count == 0)
             return;
         // The keys may be absent because of a flush that happened while they were read.

@@ -73,16 +73,18 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
         await UntilPrintedAsync("\"reconnecting\"");
         await SendAsync("SELECT 5", "SET swapped 1", "SWAPDB 0 5", "SET later 1");
         await UntilAsync(firecloud, "EXISTS swapped", ":1");
-        await UntilAsync(firecloud, "EXISTS b", ":0");
+        await UntilPrintedAsync("\"postponedDeletions\":3");
         await SendAsync("SELECT 0", "FLUSHDB", "SET flushed 1");
-        await UntilAsync(firecloud, "EXISTS swapped", ":0");
+        await UntilAsync(firecloud, "EXISTS flushed", ":1");
 
         await Redis.ExecuteAsync("SET", "", "unsupported");
         await File.WriteAllTextAsync(SwitchFile, "");
         await UntilPrintedAsync("1 key cannot be copied");
+        Assert.Equal(":2", await firecloud.ExecuteAsync("EXISTS", "b", "swapped"));
         await Redis.ExecuteAsync("DEL", "");
         await SendAsync("XGROUP CREATE new workers $ MKSTREAM", "SELECT 5", "XREADGROUP GROUP workers w STREAMS events >");
         await SwitchAsync();
+        Assert.Equal(":0", await firecloud.ExecuteAsync("EXISTS", "b", "swapped"));
         await RunAsync(0, "--verify");
 
         await firecloud.ExecuteAsync("SET", "a", "foreign");
@@ -130,6 +132,15 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
         await UntilPrintedAsync("\"paused\"");
 
         Assert.Equal(":2", await firecloud.ExecuteAsync("DBSIZE"));
+
+        await SendAsync("SET heartbeat 1");
+        await UntilPrintedAsync("\"postponedDeletions\":2");
+        await Redis.PipelineAsync(["MULTI"], ["CLIENT", "KILL", "TYPE", "normal"], ["DEL", "heartbeat"], ["EXEC"]);
+        await UntilAsync(firecloud, "EXISTS heartbeat", ":0");
+        await firecloud.ExecuteAsync("SET", "a", "2");
+        await Follower!.WaitForExitAsync();
+        Assert.Contains("Firecloud still has 2 keys of a flushed", Follower.Log, StringComparison.Ordinal);
+        Assert.Equal(":2", await firecloud.ExecuteAsync("EXISTS", "a", "events"));
     }
 
     [ConditionalFact(Needs.Redis)]
@@ -179,8 +190,9 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
 
         await firecloud.ExecuteAsync("MSET", "config/a", "2", "config/b", "2", "report:1", "2");
         await SendAsync("FLUSHALL", "MSET cart:2 a cart:3 a");
-        await UntilAsync(firecloud, "EXISTS cart:1 cart:2 cart:3", ":2");
+        await UntilAsync(firecloud, "EXISTS cart:2 cart:3", ":2");
         await SwitchAsync();
+        Assert.Equal(":0", await firecloud.ExecuteAsync("EXISTS", "cart:1"));
         await SendAsync("DEL cart:2");
         await RunAsync(0, "--follow", "--overwrite", "--delete-extra");
 
@@ -239,7 +251,7 @@ public sealed class FollowTests(ITestOutputHelper output) : FollowTestBase(outpu
         await SendAsync("FLUSHDB", "SET b 1", "SELECT 1", "SET a 1");
         using var stop = new CancellationTokenSource();
         var load = WriteAsync(_ => CreateJob(database: 1), stop.Token);
-        await RunAsync(0, "--follow", "--database", "0", "--overwrite");
+        await RunAsync(0, "--follow", "--database", "0", "--overwrite", "--ignore-foreign");
         await stop.CancelAsync();
         await load;
     }

@@ -22,10 +22,6 @@ internal sealed class FollowCommand(
     CancellationToken stop
 )
 {
-    private const string RestartAdvice =
-        "The follower has stopped without a switch. If the application uses Firecloud already, do not import again. If it still "
-        + "uses Redis, run the command again with --overwrite --delete-extra.";
-
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(50);
 
     // Text appears less often, because it interrupts the operator's typing.
@@ -61,7 +57,7 @@ internal sealed class FollowCommand(
             return () =>
                 Printer.PrintFailure(
                     "stopped",
-                    $"{e.Message} The write in Firecloud was kept. {RestartAdvice}",
+                    $"{e.Message} The write in Firecloud was kept. {GetRestartAdvice(follower)}",
                     json,
                     ExitCodes.Unknown
                 );
@@ -69,7 +65,7 @@ internal sealed class FollowCommand(
         catch (Exception e) when (firstCopy.HasStartedWriting && IsExpected(e))
         {
             var reason = e is OperationCanceledException ? "The command was canceled." : e.Message;
-            return () => Printer.PrintFailure("unknown", $"{reason} {RestartAdvice}", json, ExitCodes.Unknown);
+            return () => Printer.PrintFailure("unknown", $"{reason} {GetRestartAdvice(follower)}", json, ExitCodes.Unknown);
         }
         const string Text = "Safe to switch: Firecloud has every write of Redis. Start the application with Firecloud.";
         return () =>
@@ -102,6 +98,15 @@ internal sealed class FollowCommand(
         var text = $"Compared the keys: {equal} equal, {changing} changing\nFound {Printer.FormatCount(total, "difference")}";
         var code = total == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
         return () => Printer.PrintResult(json, code, text, ("equal", equal), ("changing", changing), ("differences", total));
+    }
+
+    private static string GetRestartAdvice(RedisFollower follower)
+    {
+        var flushed = Printer.FormatCount(follower.PostponedDeletions, "key");
+        return "The follower has stopped without a switch. "
+            + (follower.PostponedDeletions > 0 ? $"Firecloud still has {flushed} of a flushed or swapped database. " : "")
+            + "If the application uses Firecloud already, do not import again. If it still uses Redis, run the command again "
+            + "with --overwrite --delete-extra.";
     }
 
     private static bool IsExpected(Exception e) =>
@@ -156,9 +161,10 @@ internal sealed class FollowCommand(
         await cluster.ThrowIfRecreatedAsync(client, "copy", stop);
         foreach (var (key, reason) in follower.Unsupported)
             Printer.PrintFinding(json, TransferCommand.GetName(KeyStatus.Unsupported), key.Bytes, reason);
-        return follower.Unsupported.Count == 0 || policy.SkipsUnsupported
-            ? null
-            : $"{Printer.FormatCount(follower.Unsupported.Count, "key")} cannot be copied. Delete or change the listed keys in Redis.";
+        if (follower.Unsupported.Count > 0 && !policy.SkipsUnsupported)
+            return $"{Printer.FormatCount(follower.Unsupported.Count, "key")} cannot be copied. Delete or change the listed keys in Redis.";
+        await follower.DeleteFlushedKeysAsync();
+        return null;
     }
 
     private void PrintStatus(RedisFollower follower, SwitchRequest request, string? loss = null)
@@ -171,9 +177,11 @@ internal sealed class FollowCommand(
             FollowerState.Following => $"To switch, stop the application, and then {request.Instruction}.",
             FollowerState.Comparing => "Changes may have been missed, so all keys are compared.",
             FollowerState.Reconnecting => loss ?? "Redis is unreachable.",
-            _ => "A database was flushed or swapped. That is copied after the next write on Redis, or at the switch.",
+            _ => "A database was flushed or swapped. The follower waits for the next write on Redis, or for the switch.",
         };
         var counts = Printer.FormatCount(follower.CopiedChanges, "change") + " copied";
+        if (follower.PostponedDeletions > 0)
+            counts += $", {Printer.FormatCount(follower.PostponedDeletions, "flushed key")} to delete at the switch";
         if (unsupported > 0)
             counts += $", {Printer.FormatCount(unsupported, "unsupported key")}";
         Printer.PrintResult(
@@ -183,6 +191,7 @@ internal sealed class FollowCommand(
             ("status", state.ToString().ToLowerInvariant()),
             ("lagMs", lagMs),
             ("changes", follower.CopiedChanges),
+            ("postponedDeletions", follower.PostponedDeletions),
             ("unsupported", unsupported),
             ("message", advice)
         );
