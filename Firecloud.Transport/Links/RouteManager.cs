@@ -30,6 +30,7 @@ internal sealed class RouteManager(UdpNode node, MemberTable members, Router rou
     private const long RateSampleIntervalUs = 100_000;
 
     private readonly Lock _gate = new();
+    private readonly Lock _publishing = new();
     private readonly ProbeSender _probes = new(node, members);
     private long _resolveAtUs;
     private long _sampledAtUs;
@@ -119,7 +120,23 @@ internal sealed class RouteManager(UdpNode node, MemberTable members, Router rou
         _sampledAtUs = nowUs;
     }
 
+    // Two threads could publish the changes of one route out of order, and a working link would then be reported as down. The
+    // second thread does not wait, because the first one or the next probe publishes its changes.
     private void PublishChanges()
+    {
+        if (!_publishing.TryEnter())
+            return;
+        try
+        {
+            PublishChangesInOrder();
+        }
+        finally
+        {
+            _publishing.Exit();
+        }
+    }
+
+    private void PublishChangesInOrder()
     {
         while (true)
         {
