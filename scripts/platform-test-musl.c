@@ -2,8 +2,10 @@
    with musl in place of Alpine's builds. */
 #define _GNU_SOURCE
 #include <link.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -14,7 +16,6 @@ void *__memset_chk(void *to, int value, size_t size) { return memset(to, value, 
 char *__strcpy_chk(char *to, const char *from) { return strcpy(to, from); }
 char *__strcat_chk(char *to, const char *from) { return strcat(to, from); }
 long __fdelt_chk(long descriptor) { return descriptor / 64; }
-int __cxa_thread_atexit_impl(void) { return 0; }
 int __register_atfork(void) { return 0; }
 int __cpu_indicator_init(void) { return 0; }
 
@@ -28,6 +29,22 @@ unsigned arc4random(void) {
     unsigned value;
     getentropy(&value, sizeof value);
     return value;
+}
+
+/* The runtime learns of a thread's end from a thread-local destructor. Without it, the runtime would read the freed thread. */
+struct destructor { void (*run)(void *); void *object; struct destructor *next; };
+static pthread_key_t destructors;
+
+static void run_destructors(void *first) {
+    for (struct destructor *each = first; each; each = each->next) each->run(each->object);
+}
+
+__attribute__((constructor)) static void create_key(void) { pthread_key_create(&destructors, run_destructors); }
+
+int __cxa_thread_atexit_impl(void (*run)(void *), void *object) {
+    struct destructor *added = malloc(sizeof *added);
+    *added = (struct destructor){run, object, pthread_getspecific(destructors)};
+    return pthread_setspecific(destructors, added);
 }
 
 /* C++ exceptions use _dl_find_object to find the unwind table for an address. */

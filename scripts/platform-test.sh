@@ -43,7 +43,8 @@ prepare_linux-musl-x64() {
         /lib/ld-musl-x86_64.so.1 --library-path libraries --preload "$substitute" --list "$library" 2>&1 || true
     done | sed -n 's/.*: \(.*\): symbol not found/void \1() { perror("\1"); abort(); }/p' | sort -u > stubs.c
     "${compile[@]}" stubs.c
-    runner=(env LD_LIBRARY_PATH="$PWD/libraries")
+    # OpenSSL does not depend on the loader, so it finds the substitute only if that is preloaded.
+    runner=(env LD_LIBRARY_PATH="$PWD/libraries" LD_PRELOAD="${substitute##*/}")
 }
 
 # The application shares the precompiled assemblies of the node, because compiling them under emulation is slow.
