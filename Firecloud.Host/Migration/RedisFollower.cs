@@ -100,7 +100,8 @@ internal sealed class RedisFollower(
         long? writesAfter = null;
         await RetryAsync(async () => writesBefore = await changes.CountWritesAsync());
         await RetryAsync(() => CatchUpAsync(isSwitching: true));
-        var (copied, flushes) = (CopiedChanges, _flushCount);
+        var copied = CopiedChanges;
+        var flushes = _flushCount;
         HashSet<Key> names = [];
         _reportedNames = names;
         await Task.Delay(QuietTime, stop);
