@@ -25,7 +25,7 @@ internal sealed class CopiedKeys
     /// <param name="identity">A text that identifies the source and the target.</param>
     /// <param name="route">
     /// A text that identifies only the cluster and the direction, because a Redis server that has restarted at another address
-    /// cannot be told from a second server.
+    /// looks like a second server.
     /// </param>
     /// <param name="warn">Receives a message if a file cannot be read or written.</param>
     public CopiedKeys(string identity, string route, Action<string> warn)
