@@ -125,8 +125,7 @@ internal sealed class RedisFollower(
     /// <summary>Deletes the keys that a flush or a swap has removed. This is the last step of an accepted switch.</summary>
     public async Task DeleteFlushedKeysAsync()
     {
-        foreach (var batch in _flushed.Select(KeyState.Absent).Chunk(MaxBatchKeys))
-            await ApplyAsync(batch);
+        await ApplyDeletionsAsync(_flushed);
         _flushed.Clear();
     }
 
@@ -274,7 +273,12 @@ internal sealed class RedisFollower(
             await mirror.CheckAsync();
             _wasIdle = false;
         }
-        foreach (var batch in absent.Select(KeyState.Absent).Chunk(MaxBatchKeys))
+        await ApplyDeletionsAsync(absent);
+    }
+
+    private async Task ApplyDeletionsAsync(IEnumerable<Key> keys)
+    {
+        foreach (var batch in keys.Select(KeyState.Absent).Chunk(MaxBatchKeys))
             await ApplyAsync(batch);
     }
 
