@@ -75,9 +75,7 @@ internal sealed class MoveFromEtcdScenario(string program, ProcessCluster cluste
         await Shop.PutAsync("closed", "");
         var outbox = Shop.GetLog("outbox").As<JsonElement>();
         var end = await outbox.GetEndAsync();
-        await Polling.UntilAsync(async () =>
-            (await Shop.GetAsync("relayed"))?.Text == end && await Shop.GetQueue("mail").CountAsync() == 0
-        );
+        await UntilDrainedAsync(end);
         var orders = await ListAsync("orders/");
         var entries = await outbox.ReadAsync().Take(orders.Count).ToListAsync();
         Assert.Equal(end, entries[^1].Position);
@@ -92,6 +90,21 @@ internal sealed class MoveFromEtcdScenario(string program, ProcessCluster cluste
         Assert.NotEmpty(confirmed);
         Assert.Subset(orders.ToHashSet(), confirmed.ToHashSet());
     }
+
+    // Orders arrive at a fixed rate, so a slow machine builds up a backlog. The timeout therefore restarts with every mail.
+    private async Task UntilDrainedAsync(string outboxEnd)
+    {
+        while (!await IsDrainedAsync())
+        {
+            var sent = await CountSentAsync();
+            await Polling.UntilAsync(async () => await CountSentAsync() > sent || await IsDrainedAsync());
+        }
+
+        async Task<bool> IsDrainedAsync() =>
+            (await Shop.GetAsync("relayed"))?.Text == outboxEnd && await Shop.GetQueue("mail").CountAsync() == 0;
+    }
+
+    private async Task<long> CountSentAsync() => await Shop.CountAsync(KeyRange.Prefix("sent/"));
 
     private Task StartAsync(string name)
     {
@@ -117,7 +130,7 @@ internal sealed class MoveFromEtcdScenario(string program, ProcessCluster cluste
         long? first = null;
         return UntilAsync(async () =>
         {
-            var count = await Shop.CountAsync(KeyRange.Prefix("sent/"));
+            var count = await CountSentAsync();
             first ??= count;
             return count >= first + 10;
         });
