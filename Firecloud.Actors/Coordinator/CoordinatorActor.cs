@@ -523,7 +523,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _authorizer.WriteAudit?.OnTick(now);
         ReleaseStartupRequests();
         _telemetry.OnTick(_coordinator, now);
-        _node.Shared.Load.OnTick();
+        _ = _node.Shared.Load.UpdateIfDueAsync();
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
             Context.Parent.Tell(owned, Self);
         PublishCellSpace();

@@ -18,6 +18,7 @@ internal sealed class LoadMonitor(TimeSpan slowThreshold, TimeProvider time)
     private volatile KeySample _keys = new();
     private volatile LoadStatus _status = LoadStatus.Empty;
     private long _intervalStartMs = time.MonotonicMs();
+    private Task _update = Task.CompletedTask;
 
     public SlowLog SlowLog { get; } = new(time);
 
@@ -39,14 +40,22 @@ internal sealed class LoadMonitor(TimeSpan slowThreshold, TimeProvider time)
             SlowLog.Add(request);
     }
 
-    /// <summary>Updates <see cref="Status"/> if the interval has ended. Only one thread may call this method.</summary>
-    public void OnTick()
+    /// <summary>Starts an update of <see cref="Status"/> if the interval has ended. Only one thread may call this.</summary>
+    /// <returns>The latest update.</returns>
+    public Task UpdateIfDueAsync()
     {
         var nowMs = time.MonotonicMs();
-        if (nowMs - _intervalStartMs < IntervalMs)
-            return;
+        if (nowMs - _intervalStartMs < IntervalMs || !_update.IsCompleted)
+            return _update;
         var interval = TimeSpan.FromMilliseconds(nowMs - _intervalStartMs);
         _intervalStartMs = nowMs;
+        // The first update compiles a hundred methods. The caller is the coordinator, for which every request would wait.
+        _update = Task.Run(() => Update(interval));
+        return _update;
+    }
+
+    private void Update(TimeSpan interval)
+    {
         var keys = _keys;
         _keys = new KeySample();
         var rates = _counters.Select(each => (each.Key, Rates: each.Value.TakeRates(interval))).ToList();

@@ -58,11 +58,11 @@ internal sealed class SlowLog(TimeProvider time)
     /// <summary>Returns the slowest requests of the last five minutes, even if they have left the per-user logs.</summary>
     public SlowRequest[] GetSlowest()
     {
+        // Select from a copy, because slow requests wait for the lock.
+        SlowRequest[] candidates;
         lock (_lock)
-        {
-            PruneCandidates();
-            return LoadStatus.SelectSlowest(_candidates);
-        }
+            candidates = [.. _candidates];
+        return LoadStatus.SelectSlowest(SelectRecent(candidates));
     }
 
     /// <summary>Returns the entries of a user, or those of all users if the name is null, newest first.</summary>
@@ -85,12 +85,14 @@ internal sealed class SlowLog(TimeProvider time)
 
     // Keeps the slowest entries of each 10-second period, so that newer entries are still available when older, slower ones
     // expire.
-    private void PruneCandidates()
+    private void PruneCandidates() =>
+        _candidates = [.. SelectRecent(_candidates).GroupBy(entry => entry.AtMs / PeriodMs).SelectMany(LoadStatus.SelectSlowest)];
+
+    private IEnumerable<SlowRequest> SelectRecent(IEnumerable<SlowRequest> entries)
     {
         var nowMs = time.UnixMs();
         // Use the absolute difference, because the wall clock can jump backward.
-        var recent = _candidates.Where(entry => Math.Abs(nowMs - entry.AtMs) <= MaxAgeMs);
-        _candidates = [.. recent.GroupBy(entry => entry.AtMs / PeriodMs).SelectMany(LoadStatus.SelectSlowest)];
+        return entries.Where(entry => Math.Abs(nowMs - entry.AtMs) <= MaxAgeMs);
     }
 
     private IEnumerable<Queue<SlowRequest>> GetQueues(string? user) =>

@@ -1,6 +1,7 @@
 using System.Text;
 using Firecloud.Actors.Load;
 using Firecloud.Host.Commands.Data;
+using Firecloud.Protocol.Cluster;
 using Microsoft.Extensions.Time.Testing;
 using Xunit;
 
@@ -14,7 +15,7 @@ public sealed class LoadMonitorTests
     public LoadMonitorTests() => _load = new LoadMonitor(TimeSpan.FromMilliseconds(25), _time);
 
     [Fact]
-    public void Status_ranks_the_noisy_user_and_the_hot_key_first()
+    public async Task Status_ranks_the_noisy_user_and_the_hot_key_first()
     {
         for (var i = 0; i < 10_000; i++)
         {
@@ -22,30 +23,30 @@ public sealed class LoadMonitorTests
             Record(i % 2 == 0 ? "noisy" : "quiet", "set", $"key-{i}");
         }
 
-        EndInterval();
+        await EndIntervalAsync();
 
         Assert.Equal([("noisy", 3000), ("quiet", 1000)], _load.Status.Users.Select(user => (user.Name, user.PerSecond)));
         Assert.Equal("hot", _load.Status.Keys[0].Name);
         Assert.InRange(_load.Status.Keys[0].PerSecond, 1300, 2700);
-        EndInterval();
+        await EndIntervalAsync();
         Assert.Empty(_load.Status.Users);
     }
 
     [Fact]
-    public void Status_includes_a_rare_command_that_takes_much_time()
+    public async Task Status_includes_a_rare_command_that_takes_much_time()
     {
         for (var i = 0; i < 400; i++)
             Record("app", $"command-{i % 20}", "key");
         Record("app", "eval", "key", durationMs: 900);
 
-        EndInterval();
+        await EndIntervalAsync();
 
         Assert.Contains(_load.Status.Commands, command => command.Name == "eval");
         Assert.Equal("eval", Assert.Single(_load.Status.SlowRequests).Command);
     }
 
     [Fact]
-    public void Status_keeps_the_slowest_request_for_five_minutes_even_if_the_slow_log_overflows()
+    public async Task Status_keeps_the_slowest_request_for_five_minutes_even_if_the_slow_log_overflows()
     {
         Record("app", "eval", "cause", durationMs: 16_000);
         _time.Advance(TimeSpan.FromMinutes(4));
@@ -53,15 +54,32 @@ public sealed class LoadMonitorTests
         for (var i = 0; i < 3000; i++)
             Record("app", "set", "delayed", durationMs: 25);
 
-        EndInterval();
+        await EndIntervalAsync();
         Assert.Equal(["cause", "delayed"], _load.Status.SlowRequests.Select(request => request.Key));
 
         _time.Advance(TimeSpan.FromMinutes(1));
-        EndInterval();
+        await EndIntervalAsync();
         Assert.Equal(["later", "delayed"], _load.Status.SlowRequests.Select(request => request.Key));
 
         _load.SlowLog.Clear("app");
         Assert.Empty(_load.SlowLog.GetSlowest());
+    }
+
+    [Fact]
+    public async Task Status_is_computed_outside_the_thread_that_starts_the_update()
+    {
+        var clock = new ObservedClock();
+        var load = new LoadMonitor(TimeSpan.FromMilliseconds(25), clock);
+        clock.Advance(TimeSpan.FromSeconds(5));
+        var update = Task.CompletedTask;
+        var caller = new Thread(() => update = load.UpdateIfDueAsync());
+
+        caller.Start();
+        caller.Join();
+        await update;
+
+        Assert.NotSame(LoadStatus.Empty, load.Status);
+        Assert.NotSame(caller, clock.LastReader);
     }
 
     [Fact]
@@ -121,9 +139,20 @@ public sealed class LoadMonitorTests
             new ServedRequest(user, command, Encoding.UTF8.GetBytes(key), "client", TimeSpan.FromMilliseconds(durationMs))
         );
 
-    private void EndInterval()
+    private Task EndIntervalAsync()
     {
         _time.Advance(TimeSpan.FromSeconds(5));
-        _load.OnTick();
+        return _load.UpdateIfDueAsync();
+    }
+
+    private sealed class ObservedClock : FakeTimeProvider
+    {
+        public Thread? LastReader { get; private set; }
+
+        public override DateTimeOffset GetUtcNow()
+        {
+            LastReader = Thread.CurrentThread;
+            return base.GetUtcNow();
+        }
     }
 }
