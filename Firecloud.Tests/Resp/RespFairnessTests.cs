@@ -280,8 +280,7 @@ public sealed class RespFairnessTests
             await Polling.UntilAsync(() => server.Context.Work.Count == 2);
             reset.Socket.Close(timeout: 0);
             halfClosed.Socket.Shutdown(SocketShutdown.Send);
-            await Polling.UntilAsync(() => connections.Any(c => c.Account.Flow.IsClosed));
-            await Polling.UntilAsync(() => connections.Any(c => c.Account.ReadsStopped.IsCancellationRequested));
+            await Polling.UntilAsync(() => connections.All(c => c.Account.ReadsStopped.IsCancellationRequested));
         }
         Assert.StartsWith("-ERR LCS was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
         Assert.StartsWith("-ERR INFO was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
