@@ -81,7 +81,13 @@ internal class OwnerHarness
     };
 
     /// <summary>The production limits without the delays that never end in a test that does not advance the clock.</summary>
-    public static readonly ProposerLimits Limits = ProductionLimits with { BlindWriteDelayMs = 0, TombstonePurgeDelayMs = 0 };
+    /// <remarks>The cache is small, because each of the thousands of owners of a test allocates a table of that size.</remarks>
+    public static readonly ProposerLimits Limits = ProductionLimits with
+    {
+        BlindWriteDelayMs = 0,
+        TombstonePurgeDelayMs = 0,
+        MaxCachedKeys = 4096,
+    };
 
     private readonly List<ReplicaItem>[] _pendingItems;
     private readonly Dictionary<RequestId, Request> _submitted = [];

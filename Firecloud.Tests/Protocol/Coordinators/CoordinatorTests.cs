@@ -14,7 +14,10 @@ public class CoordinatorTests
 {
     private static readonly CoordinatorLimits Limits = new(
         GatewayHarness.Limits,
-        OwnerHarness.ProductionLimits,
+        OwnerHarness.ProductionLimits with
+        {
+            MaxCachedKeys = OwnerHarness.Limits.MaxCachedKeys,
+        },
         MaxGateways: 100,
         FrameSize: 48 * 1024
     );
