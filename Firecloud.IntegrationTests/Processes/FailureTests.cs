@@ -24,7 +24,7 @@ public sealed class FailureTests(SharedCluster shared)
         await AssertAllLiveNodesServeAsync(cluster);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Node_that_lost_its_state_votes_again_after_recovering_from_its_peers()
     {
         var cluster = await shared.HealthyAsync();

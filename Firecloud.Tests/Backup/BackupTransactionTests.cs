@@ -64,7 +64,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
         Assert.Equal(new[] { 1, 1, 0, 1, 1, 0 }, await RestoreAsync(summary.File));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Backup_is_retried_when_a_node_restart_discards_its_snapshot()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.advanced.frame-size = 1 KiB", onDisk: true);

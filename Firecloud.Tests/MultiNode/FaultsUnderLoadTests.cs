@@ -20,7 +20,7 @@ public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : CrashTestKi
     public Task Cluster_refuses_no_request_during_three_rolling_restarts() =>
         RestartEachAsync(rounds: 3, operationsPerRestart: 3000);
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Cluster_refuses_no_request_while_each_node_is_isolated_in_turn()
     {
         await StartClusterAsync(FastAntiEntropy);

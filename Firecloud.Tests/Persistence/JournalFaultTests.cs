@@ -123,7 +123,7 @@ public sealed class JournalFaultTests : IAsyncLifetime
         Assert.StartsWith("Event 1 of 'e' is stored", error.Message, StringComparison.Ordinal);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Replay_waits_for_a_slow_actor_and_fails_if_the_remaining_events_are_deleted()
     {
         var first = Start();

@@ -85,7 +85,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         Assert.Equal("[]", await client.ExecuteAsync("KEYS", "*"));
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public async Task Server_without_a_quorum_returns_LOADING_and_keeps_the_connection_open_in_the_grace_period()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();

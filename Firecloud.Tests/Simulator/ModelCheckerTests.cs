@@ -126,7 +126,7 @@ public sealed class ModelCheckerTests
         Assert.Equal(ModelRules.ByMutant.Keys.Order(), NamedScope.ByMutant.Keys.Order());
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Protocol_is_safe_without_the_defensive_checks_for_records_with_a_higher_version()
     {
         var (result, trace) = Explore(

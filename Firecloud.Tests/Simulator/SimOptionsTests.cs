@@ -21,7 +21,7 @@ public sealed class SimOptionsTests
         .. Enumerable.Range(0, 2000).Select(seed => SimOptions.Generate((ulong)seed)),
     ];
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Every_swarm_draws_every_value_of_every_option()
     {
         var drawn = Seeds.ToDictionary(seeds => seeds.Key.Name, seeds => seeds.Select(SimOptions.Generate).ToList());

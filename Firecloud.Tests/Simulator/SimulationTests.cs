@@ -123,7 +123,7 @@ public sealed class SimulationTests
         Assert.Contains(options, each => each.InterruptsBootstrap);
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulated_nodes_detect_old_copies_of_their_stores_and_recover()
     {
         var results = Enumerable.Range(0, 50).Select(seed => new Simulation((ulong)seed, Swarms.Restarting).Run()).ToList();
@@ -172,7 +172,7 @@ public sealed class SimulationTests
         }
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulation_finds_no_violation_and_covers_every_outcome_when_a_run_has_transactions()
     {
         var coverage = new TransactionCoverage();
@@ -192,7 +192,7 @@ public sealed class SimulationTests
         Assert.True(coverage.Counts.Values.Min() >= 5, $"Coverage is too low: {coverage}");
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulation_of_Redis_connections_finds_no_violation_and_covers_every_command_group_event()
     {
         var coverage = new TransactionCoverage();
@@ -212,7 +212,7 @@ public sealed class SimulationTests
         Assert.True(Enum.GetNames<GroupEvent>().All(name => coverage.Counts[name] >= 3), $"Coverage is too low: {coverage}");
     }
 
-    [Fact]
+    [Fact, Trait("Category", "Extended")]
     public void Simulation_of_collections_finds_no_violation_and_covers_every_B_tree_event()
     {
         var coverage = new TransactionCoverage();

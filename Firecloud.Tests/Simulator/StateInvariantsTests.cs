@@ -26,7 +26,7 @@ public sealed class StateInvariantsTests
 
     private readonly StateInvariants _invariants = new(_ => FourMembers);
 
-    [Theory]
+    [Theory, Trait("Category", "Extended")]
     [InlineData(nameof(StateInvariant.PromisesAreKept), "PrepareWithoutPromise")]
     [InlineData(nameof(StateInvariant.ReportedVersionsAreChosen), "GetReturnsUnchosenWrite")]
     [InlineData(nameof(StateInvariant.RequestsAreDecidedOnce), "RetryIgnoresDedupWatermark")]
